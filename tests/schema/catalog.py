@@ -24,8 +24,8 @@ QUERIES = {
           FROM pg_trigger t JOIN pg_class c ON c.oid = t.tgrelid
          WHERE c.relnamespace = 'outbox'::regnamespace""",
     "function": """
-        SELECT pg_get_functiondef(p.oid) || ' ' || p.proacl::text FROM pg_proc p
-         WHERE p.pronamespace = 'outbox'::regnamespace""",
+        SELECT pg_get_functiondef(p.oid) || ' ' || ARRAY(SELECT unnest(p.proacl)::text ORDER BY 1)::text
+          FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace""",
     "sequence": "SELECT to_jsonb(s) - 'last_value' #>> '{}' FROM pg_sequences s WHERE s.schemaname = 'outbox'",
     "column grant": """
         SELECT format('%s.%s %s', a.attrelid::regclass, a.attname, a.attacl)

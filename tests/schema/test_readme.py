@@ -44,8 +44,7 @@ async def test_its_error_is_the_one_that_postgresql_raises(producer: Connection)
 
 
 async def test_it_names_every_status(connection: Connection) -> None:
-    [rule] = await column(
-        connection, "SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'job_status_is_known'"
-    )
+    [source] = await column(connection, "SELECT prosrc FROM pg_proc WHERE proname = 'check_job'")
+    [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", source)
     last = TEXT[TEXT.index("**Status.**") :]
-    assert set(re.findall(r"'(\w+)'::text", rule)) == set(re.findall(r"`(\w+)`", last)) - {"status", "outbox_reader"}
+    assert set(re.findall(r"'(\w+)'", rule)) == set(re.findall(r"`(\w+)`", last)) - {"status", "outbox_reader"}

@@ -44,8 +44,8 @@ async def test_the_owner_of_the_schema_needs_no_right_to_create_one(new_database
         mine = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
         done = relay(mine, "migrate")
         assert (done.returncode, done.stderr) == (0, "")
-        await connection.execute("DELETE FROM outbox.migration WHERE version = 11")
-    assert relay(mine, "migrate").stdout == f"applied {NAMES[10]}\n"
+        await connection.execute("DELETE FROM outbox.migration WHERE version = 31")
+    assert relay(mine, "migrate").stdout == f"applied {NAMES[30]}\n"
 
 
 async def test_a_user_who_may_not_create_roles_is_told_the_statements(elsewhere: Postgres) -> None:

@@ -159,7 +159,8 @@ async def test_public_has_no_privileges(connection: Connection) -> None:
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
-    assert await column(connection, query) == []
+    # The table's constraint calls this one, which reads nothing but its arguments.
+    assert await column(connection, query) == ["check_job"]
     query = (
         "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
         " AND (has_any_column_privilege('public', oid, 'SELECT, INSERT, UPDATE, REFERENCES')"

@@ -13,6 +13,7 @@ BEGIN
        ON outbox.job TO outbox_producer;
     GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
     GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
+    GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_relay;
 
     GRANT SELECT, UPDATE, DELETE ON outbox.job TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE ON outbox.destination, outbox.sample, outbox.replay, outbox.backfill TO outbox_relay;

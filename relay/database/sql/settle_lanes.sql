@@ -14,7 +14,8 @@ WITH lane AS MATERIALIZED (
            AS l (destination, entity_key, chain)
 ),
 holder AS MATERIALIZED (
-    SELECT l.chain, h.id
+    SELECT h.id,
+           l.chain AND (SELECT d.paused_at FROM outbox.destination d WHERE d.name = l.destination) IS NULL AS chain
       FROM lane l
      CROSS JOIN LATERAL (
            -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey. Without an
@@ -31,14 +32,7 @@ holder AS MATERIALIZED (
                         WHERE r.status = 'running' AND r.destination = l.destination AND r.entity_key = l.entity_key)
 ),
 batch AS MATERIALIZED (
-    SELECT ARRAY(SELECT h.id FROM holder h) AS ids,
-           ARRAY(SELECT h.id
-                   FROM holder h
-                  WHERE h.chain
-                    AND NOT EXISTS (SELECT
-                                      FROM outbox.job j
-                                      JOIN outbox.destination d ON d.name = j.destination
-                                     WHERE j.id = h.id AND d.paused_at IS NOT NULL)) AS chain_ids
+    SELECT ARRAY(SELECT h.id FROM holder h) AS ids, ARRAY(SELECT h.id FROM holder h WHERE h.chain) AS chain_ids
 )
 UPDATE outbox.job j
    SET status = CASE WHEN j.id = ANY (b.chain_ids) AND j.run_at <= now() THEN 'running' ELSE 'pending' END,
