@@ -9,6 +9,7 @@ import psycopg
 from psycopg import AsyncConnection, errors
 from psycopg.errors import Diagnostic
 
+from relay.database.exchange import Exchange
 from relay.database.faults import EVENT_LOST
 from relay.errors import ConfigError
 
@@ -39,6 +40,8 @@ class Login:
 class Connection(AsyncConnection[Any]):
     """A connection that is opened with a `Login`."""
 
+    #: Runs the statements of a connection that belongs to a pool.
+    exchange: Exchange
     #: Whether the connection is direct, without a pooler; None before its first use.
     direct: bool | None = None
 

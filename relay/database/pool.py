@@ -3,22 +3,28 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
 from importlib.resources import files
 from typing import Self
 
 import psycopg
-from psycopg import AsyncConnection, AsyncRawCursor, AsyncTransaction, IsolationLevel, errors
+from psycopg import IsolationLevel, errors
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import Conninfo, TransactionStatus
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
-from relay.database.adapters import adapt, numbered
+from relay.database.adapters import adapt
+from relay.database.exchange import Exchange
 from relay.database.faults import ERRORS, STANDBY, raise_if_cancelled
+from relay.database.lender import Lender
 from relay.database.login import Connection, Dsn, Login
 from relay.database.rows import Parameters, Row
 from relay.errors import DatabaseUnavailableError
 
 SQL = {f.name.removesuffix(".sql"): f.read_bytes() for f in (files("relay.database") / "sql").iterdir() if f.is_file()}
+# The lane protocol requires READ COMMITTED: the second statement of a settle needs a new snapshot to see what a claim
+# has blocked. Every BEGIN states the level, so the role's default does not matter.
+BEGIN = b"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
 
 _LOCK_TIMEOUT_MS = 2_000
 # For callers that can skip a locked row. Longer than a claim or a settle holds one.
@@ -76,7 +82,7 @@ class Database:
             timeout=connect_timeout_s,
             reconnect_timeout=connect_timeout_s,
             max_lifetime=connection_max_age_s,
-            configure=_configure,
+            configure=partial(_configure, prepare=prepared_statements),
             name=name,
             kwargs={
                 "login": self._login,
@@ -85,28 +91,31 @@ class Database:
                 "application_name": name,
                 "connect_timeout": max(2, round(connect_timeout_s)),
                 "client_encoding": "utf8",
-                "prepare_threshold": 5 if prepared_statements else None,
+                "prepare_threshold": None,
                 "keepalives_idle": 10,
                 "keepalives_interval": 5,
                 "keepalives_count": 3,
                 "tcp_user_timeout": 30_000,
             },
         )
+        self._lender = Lender(self._pool)
 
     async def __aenter__(self) -> Self:
         await self._pool.open()
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        await self._lender.release()
         await self._pool.close(timeout=2)
 
     def pool(self) -> Mapping[str, int]:
         """Returns psycopg_pool's statistics: connections, and requests that wait for one."""
-        return self._pool.get_stats()
+        return self._lender.stats()
 
     async def wait(self, timeout_s: float) -> None:
         """Waits for a working connection. Raises DatabaseUnavailableError after `timeout_s` seconds."""
         try:
+            await self._lender.release()
             await self._pool.wait(timeout=timeout_s)
         except PoolTimeout as error:
             failed = self._login.refusal or f"could not be reached within {timeout_s:g} s"
@@ -114,24 +123,19 @@ class Database:
 
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
         """Runs statements in one transaction and one round trip. Returns the rows of each."""
+        texts = [(SQL[name], parameters) for name, parameters in statements]
         async with self._connection() as connection:
-            if connection.direct and len(statements) == 1:
-                return [await _fetch(connection, *statements[0])]
+            if connection.direct and len(texts) == 1:
+                return await connection.exchange.run(texts)
+            settings = [] if connection.direct else [self._settings(local=True)]
             try:
-                # connection.transaction() would nest pipelines and wait for a reply after each of them.
-                async with connection.pipeline(), AsyncTransaction(connection):
-                    if not connection.direct:
-                        await self._set(connection, local=True)
-                    cursors = [await _execute(connection, name, parameters) for name, parameters in statements]
-            except psycopg.Error as error:
-                status = connection.info.transaction_status
-                if status is TransactionStatus.INERROR:
-                    # The server skipped the ROLLBACK as well.
+                found = await connection.exchange.run([(BEGIN, {}), *settings, *texts, (b"COMMIT", {})])
+            except psycopg.Error:
+                if connection.pgconn.transaction_status == TransactionStatus.INERROR:
+                    # The server skipped the COMMIT as well.
                     await connection.rollback()
-                elif status is not TransactionStatus.IDLE:
-                    await connection.close()
-                raise _root_cause(error) from None
-            return [await cursor.fetchall() if cursor.rownumber is not None else [] for cursor in cursors]
+                raise
+            return found[1 + len(settings) : -1]
 
     @contextlib.asynccontextmanager
     async def transaction(self, *, patient: bool = True) -> AsyncIterator["Transaction"]:
@@ -141,99 +145,83 @@ class Database:
         """
         async with self._connection() as connection, connection.transaction():
             if not (connection.direct and patient):
-                await self._set(connection, local=True, patient=patient)
-            yield Transaction(connection)
+                await connection.exchange.run([self._settings(local=True, patient=patient)])
+            yield Transaction(connection.exchange)
 
     @contextlib.asynccontextmanager
     async def _connection(self) -> AsyncIterator[Connection]:
+        connection = await self._borrow()
         try:
-            async with self._borrowed() as connection:
-                raise_if_cancelled()
+            raise_if_cancelled()
+            # A hung server, or a proxy without its server, still acknowledges every packet but never replies.
+            async with asyncio.timeout(self._transaction_timeout_s):
+                if connection.direct is None:
+                    await self._begin_session(connection)
                 yield connection
+        except ERRORS as error:
+            outage = self._as_outage(error)
+            # A demoted primary still replies, so the pool would never replace its connection.
+            if outage or isinstance(error, STANDBY):
+                await connection.close()
+            raise_if_cancelled()
+            if outage:
+                raise outage from error
+            raise
+        finally:
+            await self._lender.give_back(connection)
+
+    async def _borrow(self) -> Connection:
+        try:
+            return await self._lender.borrow()
         except ERRORS as error:
             raise_if_cancelled()
             if isinstance(error, PoolTimeout) and self._login.refusal:
                 raise errors.InvalidPassword(self._login.refusal) from error
             raise
 
-    @contextlib.asynccontextmanager
-    async def _borrowed(self) -> AsyncIterator[Connection]:
-        async with self._pool.connection() as connection:
-            try:
-                # A hung server, or a proxy without its server, still acknowledges every packet but never replies.
-                async with asyncio.timeout(self._transaction_timeout_s):
-                    if connection.direct is None:
-                        await self._begin_session(connection)
-                    yield connection
-            except TimeoutError as error:
-                # A late reply would be read as the next query's result.
-                await connection.close()
-                raise TimeoutError(f"the database did not answer within {self._transaction_timeout_s:g} s") from error
-            except STANDBY:
-                # A demoted primary still replies, so the pool would never replace the connection.
-                await connection.close()
-                raise
-            except psycopg.InternalError as error:
-                if type(error) is not psycopg.InternalError:
-                    raise
-                # When the server dies at a COMMIT, PgBouncer forwards its reply and then adds an error of its own.
-                await connection.close()
-                raise psycopg.OperationalError(str(error)) from error
+    def _as_outage(self, error: Exception) -> Exception | None:
+        """Returns one of UNAVAILABLE for an error that leaves its connection open but unusable; otherwise None."""
+        if isinstance(error, TimeoutError):
+            return TimeoutError(f"the database did not answer within {self._transaction_timeout_s:g} s")
+        if isinstance(error, (errors.DuplicatePreparedStatement, errors.InvalidSqlStatementName)):
+            return psycopg.OperationalError(f"{error}; behind a pooler, set database.prepared_statements to false")
+        # When the server dies at a COMMIT, PgBouncer forwards its reply and then adds an error of its own.
+        return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
 
     async def _begin_session(self, connection: Connection) -> None:
         """Finds out whether the connection is direct. If it is, its session gets the relay's settings."""
-        [(pid, is_standby)] = await _fetch(connection, "session", {})
+        [[(pid, is_standby)]] = await connection.exchange.run([(SQL["session"], {})])
         # A pooler sends a process id of its own. A standby refuses BEGIN READ WRITE, but not every statement.
         direct = pid == connection.info.backend_pid and not is_standby
         if direct:
-            await self._set(connection, local=False)
+            await connection.exchange.run([self._settings(local=False)])
         connection.direct = direct
 
-    async def _set(self, connection: Connection, *, local: bool, patient: bool = True) -> None:
-        settings: Parameters = {
+    def _settings(self, *, local: bool, patient: bool = True) -> tuple[bytes, Parameters]:
+        return SQL["settings"], {
             "local": local,
             "lock_timeout": f"{_LOCK_TIMEOUT_MS if patient else _SHORT_LOCK_TIMEOUT_MS}ms",
             "statement_timeout": f"{self._statement_timeout_ms}ms",
             "transaction_timeout": f"{round(self._transaction_timeout_s * 1000)}ms",
         }
-        await _execute(connection, "settings", settings)
 
 
 class Transaction:
     """An open transaction."""
 
-    def __init__(self, connection: AsyncConnection) -> None:
-        self._connection = connection
+    def __init__(self, exchange: Exchange) -> None:
+        self._exchange = exchange
 
     async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
         """Runs one statement. Returns its rows."""
-        return await _fetch(self._connection, name, parameters)
+        [rows] = await self._exchange.run([(SQL[name], parameters)])
+        return rows
 
 
-async def _configure(connection: Connection) -> None:
+async def _configure(connection: Connection, *, prepare: bool) -> None:
     """Prepares a new connection without a query: the pool has no timeout for it."""
     adapt(connection)
-    # The lane protocol requires READ COMMITTED: the second statement of a settle needs a new snapshot to see what a
-    # claim has blocked. psycopg states the level at every BEGIN, so the role's default does not matter.
+    connection.exchange = Exchange(connection, prepare=prepare)
+    # psycopg's transactions then begin as BEGIN above does.
     await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
     await connection.set_read_only(False)
-
-
-async def _execute(connection: AsyncConnection, name: str, parameters: Parameters) -> AsyncRawCursor[Row]:
-    statement, names = numbered(SQL[name])
-    return await AsyncRawCursor(connection).execute(statement, [parameters[each] for each in names], binary=True)
-
-
-async def _fetch(connection: AsyncConnection, name: str, parameters: Parameters) -> list[Row]:
-    cursor = await _execute(connection, name, parameters)
-    return await cursor.fetchall() if cursor.rownumber is not None else []
-
-
-def _root_cause(error: psycopg.Error) -> psycopg.Error:
-    """Returns the error that aborted the pipeline.
-
-    The statements after it fail with PipelineAborted, which psycopg may raise in its place.
-    """
-    while isinstance(error, errors.PipelineAborted) and isinstance(error.__context__, psycopg.Error):
-        error = error.__context__
-    return error

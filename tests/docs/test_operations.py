@@ -14,6 +14,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.cli.main import main
 from relay.config import load
+from relay.database.exchange import Exchange
 from relay.database.migrate import compare, migrate
 from relay.database.pool import SQL, Database, Transaction
 from relay.database.problems import catalog_problems, refuse_problems
@@ -156,7 +157,7 @@ async def test_a_relay_works_under_the_policies_of_the_page(connection: Connecti
             async with connection.transaction():
                 await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('invoice.sent', '{}')")
         await connection.execute("SET LOCAL ROLE outbox_relay")
-        found = await catalog_problems(Transaction(connection))
+        found = await catalog_problems(Transaction(Exchange(connection)))
         assert [each.stops for each in found] == [False]
         cursor = await connection.execute("UPDATE outbox.job SET priority = 0 RETURNING id")
         assert len(await cursor.fetchall()) == 1

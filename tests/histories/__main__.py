@@ -20,8 +20,8 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
+from relay.database import pool
 from relay.database.migrate import migrate
-from relay.database.pool import SQL
 from relay.demo.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.histories import oracle
@@ -52,7 +52,7 @@ class Run:
 
     async def work(self, dsn: str) -> None:
         """Runs histories in one database until none is left."""
-        async with Harness(dsn, broken=self.broken) as harness:
+        async with Harness(dsn) as harness:
             self.postgres = harness.control.info.server_version // 10_000
             for number in self._numbers:
                 if self.broken and self.faults:
@@ -108,7 +108,9 @@ def main() -> int:
     numbers = list(range(arguments.count)) if arguments.only is None else [arguments.only]
     print(f"seed {seed}", flush=True)
     # Only in this process.
-    SQL.update(gated(SQL))
+    pool.SQL.update(gated(pool.SQL))
+    if arguments.broken:
+        pool.BEGIN = b"BEGIN ISOLATION LEVEL REPEATABLE READ"
     outcome = Run(numbers, seed, broken=arguments.broken)
     started_s = time.monotonic()
     with (

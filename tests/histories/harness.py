@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
-from psycopg import AsyncConnection, IsolationLevel
+from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 from relay.database.pool import Database
@@ -35,21 +35,17 @@ class Actor:
 
 
 class Harness:
-    """Starts work on the actors' connections, and waits until every running statement is blocked.
-
-    With `broken`, both statements of a settle share one snapshot, which the protocol forbids.
-    """
+    """Starts work on the actors' connections, and waits until every running statement is blocked."""
 
     control: AsyncConnection
     producers: list[AsyncConnection]
 
-    def __init__(self, dsn: str, *, broken: bool) -> None:
+    def __init__(self, dsn: str) -> None:
         self.claimers: list[Actor] = []
         self.settlers: list[Actor] = []
         self.tally: Counter[str] = Counter()
         self.stops: Counter[str] = Counter()
         self._dsn = dsn
-        self._broken = broken
         self._stack = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
@@ -63,7 +59,7 @@ class Harness:
             await self._stack.enter_async_context(await AsyncConnection.connect(self._dsn)) for _ in range(2)
         ]
         self.claimers = [await self._actor(n) for n in range(REPLICAS)]
-        self.settlers = [await self._actor(REPLICAS + n, broken=self._broken) for n in range(REPLICAS)]
+        self.settlers = [await self._actor(REPLICAS + n) for n in range(REPLICAS)]
         self.sweeper, self.operator = await self._actor(2 * REPLICAS), await self._actor(2 * REPLICAS + 1)
         return self
 
@@ -75,13 +71,11 @@ class Harness:
         """All actors except the producers."""
         return [*self.claimers, *self.settlers, self.sweeper, self.operator]
 
-    async def _actor(self, number: int, *, broken: bool = False) -> Actor:
+    async def _actor(self, number: int) -> Actor:
         dsn = make_conninfo(self._dsn, options=f"-c histories.actor={number}")
         database = await self._stack.enter_async_context(Database(dsn, name=f"actor {number}", pool_size=1))
-        async with database._pool.connection() as connection:
-            if broken:
-                await connection.set_isolation_level(IsolationLevel.REPEATABLE_READ)
-            return Actor(number, database, connection.info.backend_pid)
+        [[(pid, _)]] = await database.transact(("session", {}))
+        return Actor(number, database, pid)
 
     async def start(self, actor: Actor, work: Coroutine[None, None, None], stop: int | None) -> None:
         """Starts `work` on an idle actor, to be paused at `stop`. Returns when every statement is blocked or done."""

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 from psycopg import AsyncConnection, sql
 
+from relay.database.exchange import Exchange
 from relay.database.migration import Comparison
 from relay.database.pool import SQL, Database, Transaction
 from relay.database.problems import Problem, add_problems, catalog_problems, sequence_problems
@@ -73,7 +74,7 @@ async def found(connection: Connection, change: str) -> list[Problem]:
     await connection.execute(change.encode())
     await connection.execute(SQL["print_settings"])
     await connection.execute("SET LOCAL ROLE schema_relay")
-    obstacles = await catalog_problems(Transaction(connection))
+    obstacles = await catalog_problems(Transaction(Exchange(connection)))
     await connection.rollback()
     return obstacles
 
@@ -99,7 +100,7 @@ async def test_a_harmless_change_is_no_problem(one: Connection, change: str) -> 
 
 async def test_row_level_security_does_not_apply_to_the_owner(one: Connection) -> None:
     await one.execute(RLS.encode())
-    [policies] = await catalog_problems(Transaction(one))
+    [policies] = await catalog_problems(Transaction(Exchange(one)))
     await one.rollback()
     assert (policies.stops, policies.fault) == (False, False)
 
@@ -180,6 +181,6 @@ async def test_check_names_a_missing_table_and_the_next_step(copy: str) -> None:
 async def test_the_name_of_a_rule_is_quoted_in_the_suggested_statement(one: Connection) -> None:
     name = sql.Identifier("x; DROP TABLE outbox.job")
     await one.execute(sql.SQL("CREATE RULE {} AS ON DELETE TO outbox.job DO INSTEAD NOTHING").format(name))
-    [rule, *_] = await catalog_problems(Transaction(one))
+    [rule, *_] = await catalog_problems(Transaction(Exchange(one)))
     await one.rollback()
     assert 'DROP RULE "x; DROP TABLE outbox.job" ON outbox.job' in rule.sentence

@@ -7,12 +7,13 @@ import pytest
 
 from relay.database.faults import ERRORS
 from relay.database.pool import Database
+from tests.conftest import POOLER
 
 
 @pytest.fixture
 async def busy(pooled: str) -> Database:
     """Two connections for four tasks, so that some tasks wait for a connection."""
-    return Database(pooled, name="relay cancelled", pool_size=2)
+    return Database(pooled, name="relay cancelled", pool_size=2, prepared_statements=not POOLER)
 
 
 async def test_a_task_can_be_cancelled_at_any_moment(busy: Database) -> None:

@@ -1,11 +1,7 @@
 """How many round trips a transaction of the relay takes."""
 
-import asyncio
-import select
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any
 
-import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
@@ -15,8 +11,6 @@ from relay.database.store import Store
 from tests.conftest import POOLER
 from tests.faults.proxy import Proxy
 from tests.store.jobs import LEASE_S, Jobs, claim, done
-
-_PREPARED_AFTER = 6
 
 
 @pytest.fixture
@@ -35,9 +29,8 @@ async def store(proxy: Proxy, pooled: str, _roles: None) -> AsyncIterator[Store]
 
 
 async def counted(proxy: Proxy, work: Callable[[], Awaitable[object]]) -> int:
-    """Returns the round trips of one run, after enough runs to have its statements prepared."""
-    for _ in range(_PREPARED_AFTER):
-        await work()
+    """Returns the round trips of the second run. The first one opens the connection."""
+    await work()
     before = proxy.round_trips
     await work()
     return proxy.round_trips - before
@@ -70,27 +63,5 @@ async def test_a_conflict_costs_one_more_round_trip_for_the_rollback(proxy: Prox
     async with jobs.connection.transaction():
         await jobs.change(job_id, "topic = 'held'")
         assert await counted(proxy, work) == 2
-    await store.settle([done(job)])
-    assert await jobs.statuses() == ["done"]
-
-
-async def test_a_conflict_is_raised_even_if_it_arrives_before_the_sync(
-    store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """In a busy replica the error can arrive before the pipeline is closed."""
-    job_id = await jobs.add("lane")
-    [job] = await claim(store)
-    close = psycopg.AsyncPipeline.__aexit__
-
-    async def close_late(pipeline: psycopg.AsyncPipeline, *raised: Any) -> None:
-        await asyncio.to_thread(select.select, [pipeline.pgconn.socket], [], [])
-        await close(pipeline, *raised)
-
-    monkeypatch.setattr(psycopg.AsyncPipeline, "__aexit__", close_late)
-    async with jobs.connection.transaction():
-        await jobs.change(job_id, "topic = 'held'")
-        with pytest.raises(CONFLICTS):
-            await store.settle([done(job)], patient=False)
-    monkeypatch.undo()
     await store.settle([done(job)])
     assert await jobs.statuses() == ["done"]

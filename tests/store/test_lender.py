@@ -1,0 +1,81 @@
+"""Which connection of the pool runs a statement."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from relay.database.faults import UNAVAILABLE
+from relay.database.pool import SQL, Database
+from tests.store.jobs import Jobs
+
+SIZE = 4
+SESSIONS = "SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE application_name = 'lent')"
+TERMINATE = "SELECT count(pg_terminate_backend(pid, 10000)) FROM pg_stat_activity WHERE application_name = 'lent'"
+
+
+async def one_session(pool: Database) -> int:
+    """Runs a statement. Returns the process id of its session."""
+    [[(pid, _)]] = await pool.transact(("session", {}))
+    return int(pid)
+
+
+async def all_sessions(pool: Database) -> set[int]:
+    """Uses all connections at once. Returns the process ids of their sessions."""
+    async with contextlib.AsyncExitStack() as stack:
+        transactions = [await stack.enter_async_context(pool.transaction()) for _ in range(SIZE)]
+        return {pid for each in transactions for pid, _ in await each.fetch("session", {})}
+
+
+async def test_consecutive_statements_use_one_connection(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        await all_sessions(pool)
+        assert len({await one_session(pool) for _ in range(10)}) == 1
+
+
+async def test_a_busy_task_does_not_keep_the_only_connection(database: str) -> None:
+    turns = []
+
+    async def work(name: str) -> None:
+        for _ in range(3):
+            await one_session(pool)
+            turns.append(name)
+
+    async with Database(database, name="lent", pool_size=1) as pool:
+        await asyncio.gather(work("a"), work("b"))
+    assert "".join(turns) == "ababab"
+
+
+async def test_idle_connections_count_as_available(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        await all_sessions(pool)
+        async with pool.transaction():
+            assert pool.pool()["pool_available"] == SIZE - 1
+
+
+async def test_after_all_sessions_have_ended_one_statement_fails(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        ended = await all_sessions(pool)
+        await jobs.value(TERMINATE)
+        with pytest.raises(UNAVAILABLE):
+            await one_session(pool)
+        assert not ended & await all_sessions(pool)
+
+
+async def test_old_connections_are_replaced_even_if_unused(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="lent", pool_size=SIZE, connection_max_age_s=1) as pool, asyncio.timeout(30):
+        old = await all_sessions(pool)
+        while old & set(await jobs.value(SESSIONS)):
+            await one_session(pool)
+        assert not old & await all_sessions(pool)
+
+
+async def test_a_lost_prepared_statement_names_the_setting(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A pooler in transaction mode loses it in this way, or by lending another session."""
+    monkeypatch.setitem(SQL, "forget", b"DEALLOCATE ALL")
+    async with Database(database, name="lent", pool_size=1) as pool:
+        first = await one_session(pool)
+        await pool.transact(("forget", {}))
+        with pytest.raises(UNAVAILABLE, match=r"set database\.prepared_statements to false"):
+            await one_session(pool)
+        assert await one_session(pool) != first
