@@ -24,6 +24,8 @@ from tests.harness.postgres import Postgres
 # An update or a delete leaves a dead version behind.
 _DEAD = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::bigint FROM pg_stat_user_tables"
 _CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+# A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
+_CLIENT = httpx.Client(trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
 
 
 @dataclass(frozen=True)
@@ -116,7 +118,7 @@ class Bench:
         return counts
 
     def _arrived(self, path: str = "") -> tuple[int, int]:
-        counts: dict[str, int] = httpx.get(self._url + path, trust_env=False).json()
+        counts: dict[str, int] = _CLIENT.get(self._url + path).json()
         return counts["requests"], counts["keys"]
 
 

@@ -27,7 +27,7 @@ PARTS = {
     "slots and gates": ("relay/pipeline/dispatch", "relay/pipeline/queue", "relay/rules/flow_control"),
     "headers, signature, outcome": ("relay/pipeline/deliver", "relay/rules/", "relay/model", "hmac", "base64"),
     "metrics and log": ("relay/telemetry", "opentelemetry", "logging"),
-    "transactions": ("relay/database/pool",),
+    "transactions": ("relay/database/pool", "relay/database/exchange", "relay/database/lender"),
 }
 _TOP = 15
 Function = tuple[str, int, str]

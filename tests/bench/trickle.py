@@ -2,8 +2,11 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
+
+import psycopg
 
 from tests.bench.alone import alone
 from tests.bench.idle import PROBE
@@ -26,15 +29,28 @@ class Trickle:
 
 async def trickle(side: Running, seconds: float) -> Trickle:
     """Commits jobs for `seconds`, after a warm-up of a second."""
-    await _drip(side, _WARM_UP_S)
-    spending = side.spending()
-    jobs = await _drip(side, seconds)
-    cost = spending()
+    with _without_autovacuum(side.connection):
+        await _drip(side, _WARM_UP_S)
+        spending = side.spending()
+        jobs = await _drip(side, seconds)
+        cost = spending()
     assert cost.used.claims, f"no statement of {side.stage.side.name} matches {side.stage.side.claim}"
     return Trickle(
         side.stage.side.system, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs,
         cost.used.statements / jobs, cost.used.claims / jobs,
     )  # fmt: skip
+
+
+@contextmanager
+def _without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
+    """Autovacuum also visits the databases of earlier sides. One visit can cost as much as the whole trickle."""
+    connection.execute("ALTER SYSTEM SET autovacuum = off")
+    connection.execute("SELECT pg_reload_conf()")
+    try:
+        yield
+    finally:
+        connection.execute("ALTER SYSTEM RESET autovacuum")
+        connection.execute("SELECT pg_reload_conf()")
 
 
 async def _drip(side: Running, seconds: float) -> int:
