@@ -42,18 +42,17 @@ def claimed(rows: Sequence[Row], locked_by: str, sent_s: float) -> Claimed:
 
     Rows with an id are started jobs, the others are scanned ranges.
     """
-    jobs, scanned = list[Job](), list[Scanned]()
-    for id_, destination, *columns, priority, count, last_run_at, last_id, retries, _ in rows:
-        if id_ is None:
-            scanned.append(Scanned(destination, priority, count, Cursor(last_run_at, last_id), retries))
-        else:
-            jobs.append(_job((id_, destination, *columns), locked_by, sent_s))
+    jobs = [_job(row, locked_by, sent_s) for row in rows if row[0] is not None]
+    scanned = [
+        Scanned(destination, priority, count, Cursor(last_run_at, last_id), retries)
+        for _, destination, *_, priority, count, last_run_at, last_id, retries, _ in (r for r in rows if r[0] is None)
+    ]
     return Claimed(jobs, scanned)
 
 
 def claimed_few(rows: Sequence[Row], locked_by: str, sent_s: float, *, width: int) -> tuple[list[Job], bool]:
     """Converts the rows of claim_few.sql to the started jobs, and whether others may be due."""
-    jobs = [_job(columns, locked_by, sent_s) for *columns, _, _ in rows if columns[0] is not None]
+    jobs = [_job(row, locked_by, sent_s) for row in rows if row[0] is not None]
     due = rows[0][-2]
     return jobs, due >= width or due > len(jobs)
 
@@ -65,12 +64,12 @@ def first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
     return found, math.inf if next_due_s is None else next_due_s
 
 
-def _job(columns: Sequence[Any], locked_by: str, sent_s: float, chained: int = 0) -> Job:
-    """Returns a started job from the columns that claim.sql and settle_lanes.sql have in common."""
+def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
+    """Returns a started job from the first columns of a row of claim.sql, claim_few.sql or settle_lanes.sql."""
     (
         id_, destination, topic, entity_key, idempotency_key, content_type, body, headers, attempts, claims,
-        max_attempts, traceparent, tracestate, redrive, waited_s,
-    ) = columns  # fmt: skip
+        max_attempts, traceparent, tracestate, redrive, waited_s, *_,
+    ) = row  # fmt: skip
     return Job(
         id_, destination, topic, entity_key, idempotency_key, content_type, body, headers or {}, attempts, claims,
         max_attempts, traceparent, tracestate, redrive, chained, locked_by, sent_s - waited_s,
@@ -138,12 +137,12 @@ def settled(
     rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float
 ) -> Settled:
     """Converts the rows of settle.sql and settle_lanes.sql, sent as `locked_by` at `sent_s` (monotonic)."""
-    chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch}
+    chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch if s.chain}
     started, due = list[Job](), list[str]()
-    for id_, destination, topic, entity_key, *columns, is_started in lanes:
+    for row in lanes:
+        _, destination, _, entity_key, *_, is_started = row
         if is_started:
-            common = id_, destination, topic, entity_key, *columns
-            started.append(_job(common, locked_by, sent_s, chained[destination, entity_key]))
+            started.append(_job(row, locked_by, sent_s, chained[destination, entity_key]))
         else:
             due.append(destination)
     return Settled(frozenset(batch[ordinal - 1].job.token for (ordinal,) in rows), started, due)

@@ -15,6 +15,7 @@ from relay.model.delivery import ErrorClass, Fault, Result
 PIECE_BYTES = 65_536
 # struct linger of <sys/socket.h>, on for 0 s: closing the socket resets the connection (RFC 9293, section 3.10.5).
 _RESET = struct.pack("ii", 1, 0)
+_NOTHING = memoryview(b"")
 
 
 class Connection(asyncio.Protocol):
@@ -31,8 +32,11 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._reader = Reader(body_bytes)
         self._result: asyncio.Future[Result] | None = None
-        self._unsent = memoryview(b"")
+        self._unsent = _NOTHING
         self._paused = False
+        # One timer serves many requests. If it was set for an earlier request's deadline, it sets itself again.
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_s = self._until_s = math.inf
 
     @property
     def closed(self) -> bool:
@@ -59,13 +63,16 @@ class Connection(asyncio.Protocol):
             return Fault(ErrorClass.READ, "the receiver closed the connection before the request was sent")
         self._reader.expect()
         self._result = self._loop.create_future()
-        limit = self._loop.call_at(until_s, self._expire)
+        self._until_s = until_s
+        if until_s < self._timer_s:
+            self._set_timer(until_s)
         try:
-            self._unsent = memoryview(body)[PIECE_BYTES:]
             self._transport.write(head + body[:PIECE_BYTES])
             if self.closed:  # Nothing was sent, so data that has arrived is not the response to this request.
                 return Fault(ErrorClass.WRITE, "the receiver reset the connection before the request was sent")
-            self._write_on()
+            if len(body) > PIECE_BYTES:
+                self._unsent = memoryview(body)[PIECE_BYTES:]
+                self._write_on()
             result = await self._result
         except BaseException:
             self._discard_unsent()
@@ -73,11 +80,10 @@ class Connection(asyncio.Protocol):
             raise
         finally:
             self._result = None
-            limit.cancel()
         if self._sending or not self._reader.keep:
             self.abort()
         # Even an empty slice of a body would keep the whole body in memory as long as this connection is idle.
-        self._unsent = memoryview(b"")
+        self._unsent = _NOTHING
         return result
 
     def abort(self) -> None:
@@ -106,10 +112,19 @@ class Connection(asyncio.Protocol):
             piece, self._unsent = self._unsent[:PIECE_BYTES], self._unsent[PIECE_BYTES:]
             self._transport.write(piece)
 
-    def _expire(self) -> None:
+    def _set_timer(self, at_s: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_s = at_s
+        self._timer = self._loop.call_at(at_s, self._on_timer) if at_s < math.inf else None
+
+    def _on_timer(self) -> None:
+        now_s, self._timer_s, self._timer = self._timer_s, math.inf, None
         if self._result is None or self._result.done():
             return
-        if self._reader.status:
+        if now_s < self._until_s:
+            self._set_timer(self._until_s)
+        elif self._reader.status:
             self._result.set_result(self._reader.answer())
         else:
             self._result.set_exception(TimeoutError(self.phase))
@@ -137,6 +152,7 @@ class Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection has ended, on either side."""
+        self._set_timer(math.inf)
         if self._result is None or self._result.done():
             return
         if not isinstance(self._transport, Secured):

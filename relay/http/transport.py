@@ -37,6 +37,9 @@ class Transport:
         Raises TimeoutError with the phase as its text when the loop's clock reaches `until_s`. If the call is
         cancelled, its connection is closed.
         """
+        # The other tasks that are ready build their requests first, and then all of them write. Alternating between
+        # Python and the kernel for each request takes a tenth more CPU time.
+        await asyncio.sleep(0)
         idle = self._take()
         if idle is not None:
             result = await idle.post(head, body, until_s)

@@ -3,7 +3,7 @@
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal, TypeVar, dataclass_transform
+from typing import Any, Literal, TypeVar, dataclass_transform
 
 _T = TypeVar("_T")
 
@@ -62,21 +62,17 @@ class Job:
     chained: int = 0
     locked_by: str = ""
     due_s: float = field(default=0.0, compare=False)
+    #: The fencing token that every statement about this claim must match.
+    token: Token = field(init=False, repr=False, compare=False)
+    #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
+    key: tuple[int, str] = field(init=False, repr=False, compare=False)
+    #: Whether it was tried before. An attempt that was released, or made before a redrive, does not count.
+    is_retry: bool = field(init=False, repr=False, compare=False)
 
-    @property
-    def token(self) -> Token:
-        """The fencing token that every statement about this claim must match."""
-        return self.id, self.claims, self.locked_by
-
-    @property
-    def key(self) -> tuple[int, str]:
-        """Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id."""
-        return self.id, self.idempotency_key
-
-    @property
-    def is_retry(self) -> bool:
-        """Whether it was tried before. An attempt that was released, or made before a redrive, does not count."""
-        return self.attempts > 1
+    def __post_init__(self: Any) -> None:
+        self.token = self.id, self.claims, self.locked_by
+        self.key = self.id, self.idempotency_key
+        self.is_retry = self.attempts > 1
 
 
 @_value
@@ -172,6 +168,14 @@ class Settlement:
     failure: Failure | None = None
     duration_s: float | None = field(default=None, compare=False)
     answer: int | None = None
+
+    def with_chain(self) -> "Settlement":
+        """Returns `dataclasses.replace(self, chain=True)`, in a fraction of its time."""
+        chain = True
+        return Settlement(
+            self.job, self.status, self.delay_s, self.charged, self.holds_lane, self.pauses, chain, self.failure,
+            self.duration_s, self.answer,
+        )  # fmt: skip
 
 
 @_value

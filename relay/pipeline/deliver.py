@@ -3,7 +3,7 @@
 import logging
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -44,11 +44,14 @@ class Deliverer:
         self._rng = rng
         self._traces = traces
 
-    async def deliver(self, job: Job, destination: Destination) -> AttemptResult:
+    def deliver(self, job: Job, destination: Destination) -> Coroutine[None, None, AttemptResult]:
         """Sends `job` once, within the destination's deadline."""
         if self._traces is None:
-            return await self._attempt(job, destination, None)
-        with self._traces.attempt(job, destination) as attempt:
+            return self._attempt(job, destination, None)
+        return self._attempt_in_span(job, destination, self._traces)
+
+    async def _attempt_in_span(self, job: Job, destination: Destination, traces: "Traces") -> AttemptResult:
+        with traces.attempt(job, destination) as attempt:
             return await self._attempt(job, destination, attempt)
 
     async def _attempt(self, job: Job, destination: Destination, attempt: "Attempt | None") -> AttemptResult:
@@ -80,6 +83,8 @@ class Deliverer:
         )
         if attempt is not None:
             settlement = _traced(attempt, result, settlement)
+        if settlement.status == "done":
+            return AttemptResult(settlement, "success")
         if settlement.pauses:
             return AttemptResult(settlement, "failure", _GONE_HOLD_S)
         return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))

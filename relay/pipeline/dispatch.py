@@ -181,29 +181,30 @@ class Dispatcher:
     async def _work(self, queue: DestinationQueue, job: Job | None) -> None:
         """Delivers a job, and then others while any can start. A task for each job would cost a tenth more CPU time."""
         while job is not None:
-            await self._attempt(queue, job)
+            try:
+                result = await self._deliver(job, queue.destination)
+            except asyncio.CancelledError:
+                if (newest := queue.cut_off(job)) is not None:
+                    self._count_bytes(queue, -len(job.body))
+                self._release(queue, newest or job)
+                raise
             now_s = time.monotonic()
+            self._finish(queue, job, result, now_s)
+            del result  # it would keep the payload in memory during the next request
             job = self._next(queue, now_s)
-            self._start(queue)
+            if not queue.flow.is_full:
+                self._start(queue)
             if queue.needs_claim(now_s):
                 self._wake(queue.destination.name)
 
-    async def _attempt(self, queue: DestinationQueue, job: Job) -> None:
-        """Delivers one job and settles it."""
-        try:
-            result = await self._deliver(job, queue.destination)
-        except asyncio.CancelledError:
-            if (newest := queue.cut_off(job)) is not None:
-                self._count_bytes(queue, -len(job.body))
-            self._release(queue, newest or job)
-            raise
-        now_s = time.monotonic()
+    def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:
+        """Frees the slot of an attempt, and settles its job."""
         queue.finish(job, result, now_s, self._rng.random())
         self._count_bytes(queue, -len(job.body))
         settlement = result.settlement
         if (newest := queue.open_requests.pop(job.key)) is not None:
             settlement = self._settle_newest(queue, newest, settlement)
-        self._settle(replace(settlement, chain=True) if self._may_chain(queue, settlement, now_s) else settlement)
+        self._settle(settlement.with_chain() if self._may_chain(queue, settlement, now_s) else settlement)
 
     def _settle_newest(self, queue: DestinationQueue, newest: Job, settlement: Settlement) -> Settlement:
         """Returns the settlement of a request whose job was claimed again while it was open."""

@@ -38,8 +38,8 @@ class LeaseKeeper:
 
     def remaining_s(self, job: Job) -> float:
         """For how many more seconds this replica has the job's lease; negative if it has none."""
-        ends_s = self._leases[job.id][1] if self._has(job.token) else 0.0
-        return ends_s - time.monotonic()
+        token, ends_s = self._leases.get(job.id, (None, 0.0))
+        return (ends_s if token == job.token else 0.0) - time.monotonic()
 
     async def step(self) -> float:
         """Renews every lease; returns the seconds until the next renewal."""

@@ -17,6 +17,8 @@ from relay.telemetry.instruments import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
 _AHEAD_S = 0.05
+# At most so many for each slot. They have to wait here if the receiver becomes slow.
+_MOST_AHEAD = 4
 # For how long an error is published.
 _RECENT_S = 600.0
 
@@ -142,7 +144,7 @@ class DestinationQueue:
         limited = (each.rate_per_s, each.rate_per_s_total, each.max_in_flight_total) != (None, None, None)
         if limited or self.flow.state(now_s) != "closed":
             return 0
-        return min(self.destination.max_in_flight, math.ceil(self._rate_per_s(now_s) * _AHEAD_S))
+        return min(_MOST_AHEAD * each.max_in_flight, math.ceil(self._rate_per_s(now_s) * _AHEAD_S))
 
     def _rate_per_s(self, now_s: float) -> float:
         """How fast jobs finish: the mean of this period, if it is long enough, and those before."""

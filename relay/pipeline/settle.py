@@ -16,6 +16,7 @@ from relay.model.delivery import Settlement
 from relay.telemetry import event
 
 _BATCH = 500
+_MOST_QUEUED = 2 * _BATCH
 _RETRY_S = 0.5
 # For how long outcomes hold back a claim at most.
 _LONGEST_HOLD_S = 1.0
@@ -55,14 +56,18 @@ class Settler:
         """
 
         async def step() -> float:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_LONGEST_HOLD_S):
-                    while len(self._queue) > 2 * _BATCH:
-                        self._stepped.clear()
-                        await self._stepped.wait()
+            if len(self._queue) > _MOST_QUEUED:
+                await self._catch_up()
             return await claim()
 
         return step
+
+    async def _catch_up(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_LONGEST_HOLD_S):
+                while len(self._queue) > _MOST_QUEUED:
+                    self._stepped.clear()
+                    await self._stepped.wait()
 
     async def step(self) -> float:
         """Writes one batch; returns the seconds until the next one may be due."""
@@ -121,6 +126,8 @@ def _log(batch: Sequence[Settlement], settled: Settled) -> None:
     """Logs lost leases, dead letters and paused destinations."""
     for settlement in batch:
         job = settlement.job
+        if settlement.status == "done" and job.token in settled.tokens:
+            continue
         trace_id = settlement.failure.trace_id if settlement.failure else None
         about: dict[str, Any] = {"job": job.id, "destination": job.destination, "trace_id": trace_id}
         why = settlement.failure.detail if settlement.failure else ""

@@ -19,7 +19,6 @@ delay of `relay.rules.backoff` is long enough for that. The detail quotes a Retr
 import re
 from datetime import UTC, datetime
 from http import HTTPStatus
-from typing import assert_never
 from urllib.parse import urlsplit
 
 from relay.model.delivery import (
@@ -61,24 +60,17 @@ def classify(result: Result, permanent_statuses: frozenset[int], now_epoch_s: fl
     The detail is one line without control characters. From the response it quotes only the host of a Location and a
     short Retry-After that is not valid.
     """
-    match result:
-        case Fault(ErrorClass.TOKEN, detail):
-            return Unauthorized(_one_line(detail))
-        case Fault(error_class, detail):
-            return Failed(error_class, _one_line(detail))
-        case Answer(status):
-            if 200 <= status <= 299:
-                return Delivered(status)
-            detail = _status_line(result)
-            if status in permanent_statuses:
-                return Refused(ErrorClass.STATUS, detail)
-            if status == 410:
-                return Gone(detail)
-            return Failed(
-                ErrorClass.STATUS, detail + _invalid_retry_after(result), requested_wait_s(result, now_epoch_s)
-            )
-        case _:
-            assert_never(result)
+    if isinstance(result, Fault):
+        detail = _one_line(result.detail)
+        return Unauthorized(detail) if result.error_class is ErrorClass.TOKEN else Failed(result.error_class, detail)
+    if 200 <= result.status <= 299:
+        return Delivered(result.status)
+    detail = _status_line(result)
+    if result.status in permanent_statuses:
+        return Refused(ErrorClass.STATUS, detail)
+    if result.status == 410:
+        return Gone(detail)
+    return Failed(ErrorClass.STATUS, detail + _invalid_retry_after(result), requested_wait_s(result, now_epoch_s))
 
 
 def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:

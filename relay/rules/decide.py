@@ -42,6 +42,9 @@ def decide(
     `job.attempts` includes this attempt. The job's own `max_attempts`, if set, replaces the destination's. `rng`
     (0 <= rng < 1) feeds the jitter. `now_epoch_s` is used only if Retry-After is a date.
     """
+    outcome = classify(result, destination.permanent_statuses, now_epoch_s)
+    if isinstance(outcome, Delivered):
+        return Settlement(job, "done", duration_s=duration_s, answer=outcome.status)
 
     def failure(error_class: ErrorClass, detail: str) -> Failure:
         if isinstance(result, Answer):
@@ -54,9 +57,7 @@ def decide(
     max_attempts = retry.max_attempts if job.max_attempts is None else job.max_attempts
     holds_lane = destination.on_dead == "block" and job.entity_key is not None and not job.redrive
 
-    match classify(result, destination.permanent_statuses, now_epoch_s):
-        case Delivered(status):
-            return Settlement(job, "done", duration_s=duration_s, answer=status)
+    match outcome:
         case Failed(error_class, detail, retry_after_s) if job.attempts < max_attempts:
             backoff_s = delay_s(retry, job.attempts, rng, retry_after_s)
             return Settlement(
@@ -66,7 +67,7 @@ def decide(
             return Settlement(
                 job, "dead", holds_lane=holds_lane, failure=failure(error_class, detail), duration_s=duration_s
             )
-        case Gone(detail) | Unauthorized(detail) as outcome:
+        case Gone(detail) | Unauthorized(detail):
             gone = isinstance(outcome, Gone)
             return Settlement(
                 job,

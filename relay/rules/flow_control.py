@@ -134,6 +134,11 @@ class FlowControl:
             return 0
         return max(0, min(slots, *(bucket.whole(now_s) for bucket in self._buckets))) if self._buckets else slots
 
+    @property
+    def is_full(self) -> bool:
+        """Whether the state is closed and every slot is taken."""
+        return self._closed and self.in_flight >= self._window
+
     def free_for_retries(self, now_s: float) -> int:
         """How many of these jobs may be retries."""
         most = max(1, int(RETRIES_SHARE * self._window))

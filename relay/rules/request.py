@@ -18,6 +18,7 @@ operator's credentials.
 """
 
 import re
+from itertools import chain
 from urllib.parse import quote
 
 from relay import __version__
@@ -42,8 +43,7 @@ RESERVED_PREFIXES = ("relay-", "webhook-", "proxy-")
 _USER_AGENT = f"outbox-relay/{__version__}"
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _VALUE = re.compile(r"(?:[!-~](?:[\t -~]*[!-~])?)?")
-_UNSAFE = re.compile(r"[^\t -~]")
-_PLAIN = re.compile(r"[!-$&-~]*")
+_SAFE_BYTES = b"\t" + bytes(range(0x20, 0x7F))
 _PLAIN_CHARACTERS = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) != "%")
 _TRACEPARENT = re.compile(r"(?!ff)([0-9a-f]{2})-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}(-[!-~]*)?")
 _TRACESTATE_MEMBER = re.compile(r"([a-z0-9][a-z0-9_\-*/@]{0,255})=[ -+\--<>-~]{0,255}[!-+\--<>-~]")
@@ -146,12 +146,15 @@ def _structured_string(key: str) -> str:
 
 def _percent_encoded(text: str) -> str:
     """Return `text` as visible ASCII. `%` is encoded as well, so percent-decoding always restores `text`."""
-    return text if _PLAIN.fullmatch(text) else quote(text, safe=_PLAIN_CHARACTERS)
+    return quote(text, safe=_PLAIN_CHARACTERS) if text.strip(_PLAIN_CHARACTERS) else text
 
 
 def _refuse_unsafe(sent: list[tuple[str, str]]) -> None:
     """Raise ValueError for control characters, above all line breaks, even if an earlier check has missed them."""
-    if _UNSAFE.search("".join([name + value for name, value in sent])) is None:
-        return
-    name = next(name for name, value in sent if _UNSAFE.search(name + value))
-    raise ValueError(f"header {name!r} contains a character that cannot be sent in a header")
+    if not _is_safe("".join(chain.from_iterable(sent))):
+        name = next(name for name, value in sent if not _is_safe(name + value))
+        raise ValueError(f"header {name!r} contains a character that cannot be sent in a header")
+
+
+def _is_safe(text: str) -> bool:
+    return text.isascii() and not text.encode().translate(None, _SAFE_BYTES)

@@ -1,7 +1,6 @@
 """A loop calls a step, waits, and calls it again, until it is stopped. No failure of a step ends it."""
 
 import asyncio
-import contextlib
 import logging
 import math
 import random
@@ -66,10 +65,16 @@ class Loop:
             if self.succeeded_s >= began_s:
                 self._next_success_s = self._next_s
             if pause_s > 0:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(None if pause_s == math.inf else pause_s):
-                        await self._woken.wait()
+                await self._wait(pause_s)
             self._woken.clear()
+
+    async def _wait(self, pause_s: float) -> None:
+        timer = asyncio.get_running_loop().call_later(pause_s, self._woken.set) if pause_s < math.inf else None
+        try:
+            await self._woken.wait()
+        finally:
+            if timer is not None:
+                timer.cancel()
 
     async def _try_step(self) -> float:
         """Calls the step and returns the seconds until the next one, whether it succeeds or not."""

@@ -172,6 +172,23 @@ async def test_a_long_request_that_is_reset_halfway_is_repeated(sender: Sender) 
     assert arrived == [body]
 
 
+@pytest.mark.parametrize("earlier_s", [1.0, 600.0])
+async def test_a_request_on_a_reused_connection_has_its_own_deadline(sender: Sender, earlier_s: float) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.write(OK)
+        await connection.until_lost()
+
+    clock = asyncio.get_running_loop().time
+    async with receiving(handler) as receiver, asyncio.timeout(30):
+        assert isinstance(await send(sender, receiver, deadline_s=earlier_s), Answer)
+        began_s = clock()
+        result = await send(sender, receiver, deadline_s=1.5)
+        assert clock() - began_s > 1.49
+    assert result == Fault(ErrorClass.DEADLINE, "timed out after 1.5 s while waiting for the response")
+    assert len(receiver.connections) == 1
+
+
 async def test_a_repeated_request_has_the_same_deadline(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         if connection.number == 1:

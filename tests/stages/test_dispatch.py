@@ -3,8 +3,10 @@
 import asyncio
 import math
 import random
+import time
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, fields, replace
+from typing import Any
 
 import pytest
 
@@ -12,6 +14,7 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.queue import DestinationQueue
 from relay.rules.shares import Share
 from tests.stages.stage import LEASE_S, job
 
@@ -103,6 +106,21 @@ async def test_no_more_than_max_in_flight_jobs_run_at_once() -> None:
     assert harness.most_running == 3
     assert [s.job.id for s in harness.settled] == [each.id for each in jobs]
     assert dispatcher.bytes_held("shop") == 0
+
+
+@pytest.mark.parametrize(("per_s", "ahead"), [(10, 1), (110, 6), (1_000, 4 * SHOP.max_in_flight)])
+def test_jobs_for_50_ms_are_claimed_ahead_up_to_four_a_slot(per_s: int, ahead: int) -> None:
+    queue, each, now_s = DestinationQueue(SHOP), job(1), time.monotonic()
+    for _ in range(per_s):
+        now_s += 1 / per_s
+        queue.start(each, now_s)
+        queue.finish(each, AttemptResult(Settlement(each, "done"), "success"), now_s, 0.0)
+    assert queue.capacity(now_s).jobs == SHOP.max_in_flight + ahead
+
+
+def test_chaining_keeps_every_other_field_of_a_settlement() -> None:
+    values: dict[str, Any] = {each.name: each.name for each in fields(Settlement)}
+    assert asdict(Settlement(**values).with_chain()) == {**values, "chain": True}
 
 
 async def test_first_attempts_pass_waiting_retries() -> None:
