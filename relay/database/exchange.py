@@ -132,4 +132,4 @@ class Exchange:
 
 def _name(variant: _Variant) -> bytes:
     """A name that stands for no other statement, even where a pooler mixes up the statements of its clients."""
-    return b"relay_" + hashlib.sha256(repr(variant).encode()).hexdigest()[:16].encode()
+    return b"relay_" + hashlib.shake_128(repr(variant).encode()).hexdigest(8).encode()

@@ -3,6 +3,7 @@
 psycopg_pool opens, limits and replaces the connections, but it would lend them in turn.
 """
 
+import asyncio
 import time
 from collections.abc import Mapping
 
@@ -33,38 +34,43 @@ class Lender:
 
     async def borrow(self) -> Connection:
         """Returns an idle connection, which must go to `give_back`. Raises PoolTimeout if none becomes available."""
+        if time.monotonic() - self._checked_s > self._pool.max_lifetime / _CHECKS_OF_AGE:
+            self._checked_s = time.monotonic()
+            for _ in range(self.stats()["pool_available"]):
+                await self._to_pool(await self._take())
         while True:
-            connection = self._kept.pop() if self._kept else await self._from_pool()
+            connection = await self._take()
             # A connection that is rarely used may have been lost in an outage that ended long ago.
             if connection is self._last or connection.direct is None or _is_open(connection):
                 return connection
             await connection.close()
-            await self._pool.putconn(connection)
+            await self._to_pool(connection)
 
     async def give_back(self, connection: Connection) -> None:
-        """Takes a borrowed connection back. The pool replaces it if it is closed, and ends a transaction left open."""
+        """Takes a borrowed connection back. The pool replaces it if it is closed, and rolls back what was left open."""
         if self._waiting or self._pool.closed or connection.pgconn.transaction_status != TransactionStatus.IDLE:
-            await self._pool.putconn(connection)
-            return
-        self._kept.append(connection)
-        self._last = connection
-        if time.monotonic() - self._checked_s > self._pool.max_lifetime / _CHECKS_OF_AGE:
-            self._checked_s = time.monotonic()
-            for _ in range(self._pool.get_stats()["pool_available"]):
-                await self._pool.putconn(await self._from_pool())
-            await self.release()
+            await self._to_pool(connection)
+        else:
+            self._kept.append(connection)
+            self._last = connection
 
     async def release(self) -> None:
         """Returns the kept connections to the pool."""
         while self._kept:
-            await self._pool.putconn(self._kept.pop())
+            await self._to_pool(self._kept.pop())
 
-    async def _from_pool(self) -> Connection:
+    async def _take(self) -> Connection:
+        if self._kept:
+            return self._kept.pop()
         self._waiting += 1
         try:
             return await self._pool.getconn()
         finally:
             self._waiting -= 1
+
+    async def _to_pool(self, connection: Connection) -> None:
+        # If `putconn` is cancelled, the pool loses the connection but still counts it.
+        await asyncio.shield(self._pool.putconn(connection))
 
 
 def _is_open(connection: Connection) -> bool:

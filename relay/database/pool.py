@@ -158,6 +158,9 @@ class Database:
                 if connection.direct is None:
                     await self._begin_session(connection)
                 yield connection
+                if connection.pgconn.transaction_status == TransactionStatus.INTRANS:
+                    # pgpool-II looks like a direct connection, but begins a transaction before some statements.
+                    await connection.commit()
         except ERRORS as error:
             outage = self._as_outage(error)
             # A demoted primary still replies, so the pool would never replace its connection.

@@ -191,6 +191,8 @@ class Dispatcher:
             now_s = time.monotonic()
             self._finish(queue, job, result, now_s)
             del result  # it would keep the payload in memory during the next request
+            while (job := queue.pop_surplus(now_s)) is not None:
+                self._release(queue, job)
             job = self._next(queue, now_s)
             if not queue.flow.is_full:
                 self._start(queue)

@@ -17,8 +17,10 @@ from relay.telemetry.instruments import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
 _AHEAD_S = 0.05
-# At most so many for each slot. They have to wait here if the receiver becomes slow.
+# At most so many for each slot. If they wait for `_STALE_S`, the receiver has become slow, and one for each slot stays.
+# Otherwise they would keep urgent jobs waiting, and would be sent long after a pause.
 _MOST_AHEAD = 4
+_STALE_S = 1.0
 # For how long an error is published.
 _RECENT_S = 600.0
 
@@ -34,6 +36,7 @@ class DestinationQueue:
         self.open_requests: dict[tuple[int, str], Job | None] = {}
         self.waiting: deque[Job] = deque()
         self.waiting_retries = 0
+        self._put_s = 0.0
         #: Whether the last claim may have left due jobs in the database, and due retries, for want of capacity.
         self.backlog = self.retry_backlog = False
         #: What left free slots empty in the last claim.
@@ -85,12 +88,20 @@ class DestinationQueue:
         """Adds a job behind the others."""
         self.waiting.append(job)
         self.waiting_retries += job.is_retry
+        self._put_s = time.monotonic()
 
     def pop(self) -> Job:
         """Removes and returns the job that has waited longest."""
         job = self.waiting.popleft()
         self.waiting_retries -= job.is_retry
         return job
+
+    def pop_surplus(self, now_s: float) -> Job | None:
+        """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
+        if now_s - self._put_s < _STALE_S or len(self.waiting) <= self.destination.max_in_flight:
+            return None
+        self.waiting.rotate()
+        return self.pop()
 
     def pop_startable(self, now_s: float) -> Job | None:
         """Removes and returns the first job with a free slot; first attempts pass retries that have to wait."""

@@ -106,8 +106,9 @@ async def test_an_outage_loses_and_reorders_nothing(
         if POOLER != "poll":
             await until(
                 connection,
-                "SELECT count(*) = 2 FROM pg_stat_activity"
-                " WHERE datname = current_database() AND application_name LIKE 'relay % listen'",
+                # pgpool-II resets the session of a client that has left, and keeps it under the same name.
+                "SELECT count(*) = 2 FROM pg_stat_activity WHERE query <> 'DISCARD ALL'"
+                " AND datname = current_database() AND application_name LIKE 'relay % listen'",
             )
         await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
         await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", JOBS + 1)

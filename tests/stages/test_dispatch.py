@@ -118,6 +118,21 @@ def test_jobs_for_50_ms_are_claimed_ahead_up_to_four_a_slot(per_s: int, ahead: i
     assert queue.capacity(now_s).jobs == SHOP.max_in_flight + ahead
 
 
+async def test_a_slow_receiver_leaves_one_waiting_job_for_each_slot(monkeypatch: pytest.MonkeyPatch) -> None:
+    harness = Harness()
+    jobs = [job(number) for number in range(1, 11)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        with monkeypatch.context() as earlier:
+            claimed_s = time.monotonic() - 2
+            earlier.setattr(time, "monotonic", lambda: claimed_s)
+            dispatcher.accept(jobs)
+        for each in jobs[:6]:
+            await harness.end(each)
+        assert sorted(released(harness)) == [7, 8, 9, 10]
+    assert dispatcher.bytes_held("shop") == 0
+
+
 def test_chaining_keeps_every_other_field_of_a_settlement() -> None:
     values: dict[str, Any] = {each.name: each.name for each in fields(Settlement)}
     assert asdict(Settlement(**values).with_chain()) == {**values, "chain": True}

@@ -4,8 +4,11 @@ import asyncio
 import contextlib
 
 import pytest
+from psycopg_pool import AsyncConnectionPool
 
 from relay.database.faults import UNAVAILABLE
+from relay.database.lender import Lender
+from relay.database.login import Connection, Login
 from relay.database.pool import SQL, Database
 from tests.store.jobs import Jobs
 
@@ -34,7 +37,7 @@ async def test_consecutive_statements_use_one_connection(database: str) -> None:
 
 
 async def test_a_busy_task_does_not_keep_the_only_connection(database: str) -> None:
-    turns = []
+    turns: list[str] = []
 
     async def work(name: str) -> None:
         for _ in range(3):
@@ -79,3 +82,35 @@ async def test_a_lost_prepared_statement_names_the_setting(database: str, monkey
         with pytest.raises(UNAVAILABLE, match=r"set database\.prepared_statements to false"):
             await one_session(pool)
         assert await one_session(pool) != first
+
+
+async def test_a_transaction_that_a_proxy_began_is_committed(
+    database: str, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """pgpool-II leaves the connection in this state after some single statements."""
+    monkeypatch.setitem(SQL, "begin", b"BEGIN")
+    async with Database(database, name="proxied", pool_size=1) as pool:
+        await pool.transact(("begin", {}))
+        assert await jobs.value("SELECT query FROM pg_stat_activity WHERE application_name = 'proxied'") == "COMMIT"
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_cancelled_task_still_returns_its_connection(database: str, turns: int) -> None:
+    """The pool can be locked by a borrower that is just giving up."""
+    login = {"login": Login(database)}
+    async with AsyncConnectionPool(
+        kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=5
+    ) as pool:
+        lender = Lender(pool)
+        only = await lender.borrow()
+        waiter = asyncio.create_task(lender.borrow())
+        while not lender.stats()["requests_waiting"]:
+            await asyncio.sleep(0)
+        waiter.cancel()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        returning = asyncio.create_task(lender.give_back(only))
+        asyncio.get_running_loop().call_soon(returning.cancel)
+        await asyncio.wait([waiter, returning])
+        assert await lender.borrow() is only
+        await pool.putconn(only)
