@@ -13,6 +13,7 @@ from relay.database.problems import add_problems
 from relay.database.rows import as_jsonb
 from relay.maintenance.traffic import TrafficWriter
 from relay.operator.status import DestinationStatus, WaitingLane, share
+from relay.rules.cooldown import Cooldown
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
 from relay.telemetry.tally import Gauge, Tally
@@ -33,6 +34,7 @@ class Sampler:
     """Reads the latest sample with each step, and takes a new one if that is `every_s` old.
 
     If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old.
+    Samples are also rarer while they are slow, as they are when vacuum is held back (`relay.rules.cooldown`).
 
     A lock lets only one replica take it. So the database does this work once an interval, however many replicas there
     are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.
@@ -50,6 +52,8 @@ class Sampler:
         #: At which age a sample is replaced, in seconds.
         self.every_s = every_s
         self._rng = rng
+        self._cooldown = Cooldown()
+        self._cooldown_s = 0.0
         self._wanted = migrations()
         self._taken_s = time.monotonic()
         #: The latest sample; empty before the first one.
@@ -81,8 +85,10 @@ class Sampler:
             self._report_clock()
             [(locked,)] = await transaction.fetch("sample_lock", {})
             latest = await transaction.fetch("sample", {})
-            if locked and (not latest or latest[0][0] >= self.every_s):
+            if locked and (not latest or latest[0][0] >= max(self.every_s, self._cooldown_s)):
+                began_s = time.monotonic()
                 gauges = await _take(transaction)
+                self._cooldown_s = self._cooldown.after(time.monotonic() - began_s)
                 await transaction.fetch("sample_write", {"locked_by": self._locked_by, "gauges": as_jsonb(gauges)})
                 latest, backlog = [(0.0, gauges)], _backlog(gauges)
             self.schema = await add_problems(

@@ -295,6 +295,17 @@ async def test_all_scrapes_of_an_interval_share_one_sample(
         assert executed.count(first_line(statement)) == 1, statement
 
 
+async def test_after_two_slow_samples_the_next_one_is_postponed(
+    connection: Connection, connections: list[Database], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(SQL, "unrouted", b"SELECT 0 FROM pg_sleep(0.5)")
+    one, versions = sampler(connections[0], every_s=0.0), []
+    for _ in range(3):
+        await one.step()
+        versions.append(await (await connection.execute("SELECT xmin FROM outbox.sample")).fetchone())
+    assert versions[0] != versions[1] == versions[2]
+
+
 def first_line(name: str) -> bytes:
     """Returns the text that appears in the server's log once for each execution of a statement."""
     return SQL[name].splitlines()[0]
