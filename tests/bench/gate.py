@@ -1,7 +1,7 @@
 """What a benchmark may not fall below, whatever the machine: reads what `make bench JSON=1` prints, and repeats it.
 
 Ratios and counts only. Ratios of CPU time are held to what is far from noise, the one to the bare loop as the median
-of pairs measured side by side (between 0.95 and 1.15 on a quiet machine; PostgreSQL is a third process on its two
+of pairs measured side by side (between 1.7 and 2.1 on a quiet machine; PostgreSQL is a third process on its two
 cores, so a busy one slows the relay more than the loop); counts to the baseline below, which changes only together with
 what it counts.
 """
@@ -18,7 +18,7 @@ FLOORS = {
     "pg_cpu_vs_textbook": 4.0,
     "pg_cpu_vs_textbook_ordered": 3.0,
     "pg_cpu_vs_lean_textbook": 2.0,
-    "deliveries_per_cpu_s_vs_bare": 0.65,
+    "deliveries_per_cpu_s_vs_bare": 1.0,
 }
 PAIRS_FLOOR = 3
 # Deliveries with the same client CPU time, relative to a peer's; a peer without a floor of its own has the first.
@@ -31,7 +31,7 @@ CEILINGS = {
     "scrape_cpu_5000_vs_10": 500.0,
     # Usually 54, 2.4 and 1.0. One more sample of the gauges is 15 statements.
     "idle_statements_per_min": 70,
-    "trickle.statements.relay": 6,
+    "trickle.statements.relay": 4,
     "trickle.claims.relay": 2.5,
 }
 # Measured, and how much more is let pass: what depends on how full batches are varies with the machine.
@@ -40,7 +40,7 @@ BASELINE = {
     "wal_bytes.ordered": (830, 1.3),
     "buffers_per_job": (20.2, 1.2),
     "dead_tuples_per_job": (2.05, 1.1),
-    "statements_per_job": (0.15, 2.5),
+    "statements_per_job": (0.03, 5.0),
 }
 
 

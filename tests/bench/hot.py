@@ -16,7 +16,7 @@ OTHERS = 2_000
 #: The relay, and the peers that have entity keys.
 SIDES = tuple(replace(side, lanes="each") for side in (RELAY, *PEERS) if side.keys)
 _SETTLES_S = 1.0
-_MOST_PER_S = 1_000  # no side does more
+_MOST_PER_S = 2_000  # no side does more
 _AT_ONCE = 1_000
 
 
