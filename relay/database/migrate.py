@@ -215,11 +215,15 @@ async def _open(dsn: str) -> AsyncConnection:
             client_encoding="utf8",
             prepare_threshold=None,
         )
-        await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
-        await connection.set_read_only(False)
     except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
         failed = "refuses the login" if isinstance(error, LOGIN_REFUSED) else "cannot be reached"
         raise DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}") from error
+    try:
+        await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
+        await connection.set_read_only(False)
+    except asyncio.CancelledError:
+        await connection.close()
+        raise
     return connection
 
 

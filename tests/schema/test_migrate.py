@@ -51,6 +51,22 @@ async def test_a_cancelled_run_closes_its_connection(new_database: str, monkeypa
     assert [each.closed for each in opened] == [True]
 
 
+async def test_a_run_cancelled_right_after_its_login_closes_too(
+    new_database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """On a busy event loop, psycopg yields even in calls that send nothing."""
+    opened: list[Connection] = []
+
+    async def cancelled(connection: Connection, _value: object) -> None:
+        opened.append(connection)
+        raise asyncio.CancelledError
+
+    monkeypatch.setattr(psycopg.AsyncConnection, "set_read_only", cancelled)
+    with pytest.raises(asyncio.CancelledError):
+        await migrate(new_database)
+    assert [each.closed for each in opened] == [True]
+
+
 async def test_a_second_run_has_nothing_to_do(copy: str) -> None:
     assert await migrate(copy) == []
 
