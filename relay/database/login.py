@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Self
 
 import psycopg
-from psycopg import AsyncConnection, errors
+from psycopg import AsyncConnection, IsolationLevel, errors
 from psycopg.errors import Diagnostic
 
 from relay.database.exchange import Exchange
@@ -68,6 +68,7 @@ class Connection(AsyncConnection[Any]):
                 login.refusal = None
                 if on_event_lost is not None:
                     connection.add_notice_handler(partial(_report_lost_event, on_event_lost))
+                await _set_transaction_mode(connection)
                 return connection
         raise errors.InvalidPassword(login.refusal or "")
 
@@ -81,6 +82,17 @@ class Connection(AsyncConnection[Any]):
         except psycopg.OperationalError:
             await self.close()
             raise
+
+
+async def _set_transaction_mode(connection: Connection) -> None:
+    """Makes psycopg's transactions READ COMMITTED and READ WRITE, whatever the role's defaults are."""
+    try:
+        await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
+        await connection.set_read_only(False)
+    except BaseException:
+        # These calls send nothing, but they can be cancelled before the caller has the connection.
+        await connection.close()
+        raise
 
 
 def _report_lost_event(on_event_lost: Callable[[str], None], notice: Diagnostic) -> None:

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 
 import psycopg
-from psycopg import AsyncConnection, IsolationLevel, errors
+from psycopg import AsyncConnection, errors
 
 from relay.database.blockers import blockers_reported
 from relay.database.faults import LOGIN_REFUSED
@@ -218,12 +218,6 @@ async def _open(dsn: str) -> AsyncConnection:
     except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
         failed = "refuses the login" if isinstance(error, LOGIN_REFUSED) else "cannot be reached"
         raise DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}") from error
-    try:
-        await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
-        await connection.set_read_only(False)
-    except asyncio.CancelledError:
-        await connection.close()
-        raise
     return connection
 
 

@@ -8,7 +8,7 @@ from importlib.resources import files
 from typing import Self
 
 import psycopg
-from psycopg import IsolationLevel, errors
+from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import Conninfo, TransactionStatus
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
@@ -225,6 +225,3 @@ async def _configure(connection: Connection, *, prepare: bool) -> None:
     """Prepares a new connection without a query: the pool has no timeout for it."""
     adapt(connection)
     connection.exchange = Exchange(connection, prepare=prepare)
-    # psycopg's transactions then begin as BEGIN above does.
-    await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
-    await connection.set_read_only(False)

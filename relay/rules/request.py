@@ -44,6 +44,7 @@ _USER_AGENT = f"outbox-relay/{__version__}"
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _VALUE = re.compile(r"(?:[!-~](?:[\t -~]*[!-~])?)?")
 _SAFE_BYTES = b"\t" + bytes(range(0x20, 0x7F))
+_PLAIN = re.compile(r"[!-$&-~]*")
 _PLAIN_CHARACTERS = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) != "%")
 _TRACEPARENT = re.compile(r"(?!ff)([0-9a-f]{2})-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}(-[!-~]*)?")
 _TRACESTATE_MEMBER = re.compile(r"([a-z0-9][a-z0-9_\-*/@]{0,255})=[ -+\--<>-~]{0,255}[!-+\--<>-~]")
@@ -146,7 +147,7 @@ def _structured_string(key: str) -> str:
 
 def _percent_encoded(text: str) -> str:
     """Return `text` as visible ASCII. `%` is encoded as well, so percent-decoding always restores `text`."""
-    return quote(text, safe=_PLAIN_CHARACTERS) if text.strip(_PLAIN_CHARACTERS) else text
+    return text if _PLAIN.fullmatch(text) else quote(text, safe=_PLAIN_CHARACTERS)
 
 
 def _refuse_unsafe(sent: list[tuple[str, str]]) -> None:
