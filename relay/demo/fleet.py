@@ -141,6 +141,8 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
         "retention": {"sweep_s": 1},
         "defaults": {
             "deadline_s": 2,
+            # On a busy machine, more requests would wait in the receiver until their deadline.
+            "max_in_flight": 8,
             "retry": {"max_attempts": 5, "base_s": 0.2, "factor": 2, "cap_s": 2},
         },
         "destinations": {

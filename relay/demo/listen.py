@@ -93,17 +93,19 @@ class Listener(ThreadingHTTPServer):
         if self._error is not None:
             raise self._error
 
-    def record(self, handler: "_Handler", body: bytes, signature: str, answer: Answer, *, closed: bool) -> None:
-        """Prints a request, and remembers it to recognise duplicates and the order. Called before it is answered."""
+    def record(self, handler: "_Handler", body: bytes, signature: str, answer: Answer) -> Received:
+        """Prints and returns a request before it is answered, and remembers it to recognise duplicates and order."""
         path, headers = handler.path, handler.headers
         entity_key, key = headers.get("Relay-Entity-Key"), headers.get("Idempotency-Key")
         sequence = number(headers.get("Relay-Sequence"))
         text, encoded = text_or_base64(body)
         with self._lock:
+            # The wait for the lock can outlast the client's deadline.
+            duration_s, closed = time.monotonic() - handler.started_s, handler.closed()
             newest = self._newest.get((path, entity_key or ""), 0) if entity_key else 0
             received = Received(
                 received_at=handler.received_at,
-                duration_s=time.monotonic() - handler.started_s,
+                duration_s=duration_s,
                 path=path,
                 topic=_decoded(headers.get("Relay-Topic")),
                 entity_key=_decoded(entity_key),
@@ -124,6 +126,7 @@ class Listener(ThreadingHTTPServer):
             if key is not None and not closed and 200 <= answer.status <= 299:
                 self._accepted.add((path, key))
             print(self._show(received), flush=True)
+        return received
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Ends `run` if nothing can be printed any more, and ignores a broken connection."""
@@ -155,12 +158,10 @@ class _Handler(BaseHTTPRequestHandler):
         signature = check_signature(self.headers, body, behaviour.secrets, time.time())
         answer = behaviour.answer(self.path, self.headers, body, signature)
         time.sleep(behaviour.delay_s)
-        closed = self._closed()
-        self.server.record(self, body, signature, answer, closed=closed)
-        if not closed:
+        if self.server.record(self, body, signature, answer).status is not None:
             self._send(answer)
 
-    def _closed(self) -> bool:
+    def closed(self) -> bool:
         """Whether the client has closed the connection, as a replica does at its deadline or when it is killed."""
         try:
             return self.connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) == b""

@@ -32,7 +32,10 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Arrival:
-    """One request at the receiver, with the times of its start and its response in seconds since 1970."""
+    """One request at the receiver, with the times of its start and its response in seconds since 1970.
+
+    A request is `abandoned` if its replica was killed, or reached its deadline, before the response.
+    """
 
     destination: str
     entity: str
@@ -42,6 +45,7 @@ class Arrival:
     ended_s: float
     accepted: bool
     verified: bool
+    abandoned: bool = False
 
     @classmethod
     def parse(cls, line: str) -> Self:
@@ -57,6 +61,7 @@ class Arrival:
             ended_s=started_s + received["duration_s"],
             accepted=received["status"] == 204,
             verified=received["signature"] == "valid",
+            abandoned=received["status"] is None,
         )
 
 
@@ -165,13 +170,19 @@ class Tally:
             self.delivered.add(delivery)
 
     def _out_of_order(self, arrival: Arrival) -> bool:
-        """Whether the lane went back to an earlier job, started one too early, or had two requests at once."""
+        """Whether the lane went back to an earlier job, started one too early, or had two requests at once.
+
+        A receiver may work on an abandoned request for any length of time, so such a request can only be too early.
+        """
         last = self._lanes[arrival.destination, arrival.entity]
+        if arrival.abandoned and arrival.sequence <= last.sequence:
+            return False
         same = arrival.sequence == last.sequence
         wrong = arrival.sequence < last.sequence or arrival.started_s < last.ended_s or (not same and not last.accepted)
         last.accepted = arrival.accepted or (same and last.accepted)
         last.sequence = arrival.sequence
-        last.ended_s = max(arrival.ended_s, last.ended_s)
+        if not arrival.abandoned:
+            last.ended_s = max(arrival.ended_s, last.ended_s)
         return wrong
 
     def latency_ms(self) -> Latency:

@@ -34,6 +34,8 @@ class Listening:
     listener: Listener
     requests: list[Received] = field(default_factory=list)
     printed: threading.Event = field(default_factory=threading.Event)
+    #: While a test holds this lock, printing blocks, as it does on a full pipe.
+    output: threading.Lock = field(default_factory=threading.Lock)
 
     async def send(
         self, job: Job = JOB, *, secret: bytes | None = SECRET, age_s: int = 0, deadline_s: float = 15.0
@@ -58,7 +60,8 @@ def listen() -> Iterator[Listen]:
             def show(received: Received) -> str:
                 listening.requests.append(received)
                 listening.printed.set()
-                return received.as_text()
+                with listening.output:
+                    return received.as_text()
 
             listening = Listening(stack.enter_context(Listener(0, Behaviour(**behaviour), show)))
             thread = threading.Thread(target=listening.listener.run)
@@ -165,6 +168,18 @@ async def test_a_client_that_did_not_wait_for_the_answer_is_noticed(listen: List
     assert await asyncio.to_thread(listening.printed.wait, 20)
     assert listening.requests[0].status is None
     assert "not answered: the client closed the connection" in listening.requests[0].as_text()
+
+
+async def test_a_request_that_expires_behind_another_is_unanswered(listen: Listen) -> None:
+    listening = listen()
+    with listening.output:
+        first = asyncio.create_task(listening.send())
+        await asyncio.to_thread(listening.printed.wait)
+        listening.printed.clear()
+        assert isinstance(await listening.send(deadline_s=1), Fault)
+    await first
+    await asyncio.to_thread(listening.printed.wait)
+    assert [each.status for each in listening.requests] == [204, None]
 
 
 async def test_an_answer_can_be_delayed(listen: Listen) -> None:

@@ -1,3 +1,4 @@
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -18,6 +19,11 @@ def arrival(
     """Returns a request of the lane (audit, order-1); without `at`, it starts after all earlier ones have ended."""
     started_s, ended_s = at or (tick := float(next(_clock)), tick + 0.5)
     return Arrival("audit", "order-1", sequence, key, started_s, ended_s, accepted, verified)
+
+
+def abandoned(sequence: int, key: str, *, at: tuple[float, float] | None = None) -> Arrival:
+    """Returns a request whose connection the replica closed before the answer."""
+    return replace(arrival(sequence, key, at=at, accepted=False), abandoned=True)
 
 
 def summarise(*, events: str = "", arrivals: tuple[Arrival, ...] = (), rows: tuple[Row, ...] = ()) -> Summary:
@@ -114,6 +120,22 @@ def test_simultaneous_requests_of_a_lane_are_an_inversion(sequence: int) -> None
 def test_a_short_request_within_a_long_one_is_an_inversion() -> None:
     arrivals = (arrival(1, "a", at=(2.0, 3.0)), arrival(1, "a", at=(1.0, 4.0)))
     assert summarise(arrivals=arrivals).inversions == 1
+
+
+def test_a_retry_may_overlap_an_abandoned_request() -> None:
+    assert summarise(arrivals=(abandoned(1, "a", at=(1.0, 4.0)), arrival(1, "a", at=(3.0, 5.0)))).inversions == 0
+
+
+def test_an_abandoned_request_may_end_after_the_next_job() -> None:
+    assert summarise(arrivals=(arrival(1, "a"), arrival(2, "b"), abandoned(1, "a"), arrival(3, "c"))).inversions == 0
+
+
+def test_a_next_job_after_an_abandoned_one_is_an_inversion() -> None:
+    assert summarise(arrivals=(abandoned(1, "a"), arrival(2, "b"))).inversions == 1
+
+
+def test_an_early_job_is_an_inversion_even_if_abandoned() -> None:
+    assert summarise(arrivals=(arrival(1, "a", accepted=False), abandoned(2, "b"))).inversions == 1
 
 
 def test_each_lane_has_its_own_order() -> None:
