@@ -25,7 +25,7 @@ blocking AS MATERIALIZED (
       FROM scanned s
       JOIN policy p ON p.destination = s.destination AND s.finished_at <= p.blocked_before
      CROSS JOIN LATERAL (
-           -- "The first row from here on" can only be read from job_lane; see claim.sql.
+           -- "The first row from here on" can only be read from job_lane. With equalities, a planner might walk job_pkey.
            SELECT j.destination, j.entity_key, j.created_at
              FROM outbox.job j
             WHERE j.holds_lane AND j.entity_key IS NOT NULL

@@ -82,12 +82,11 @@ holder AS MATERIALIZED (
             LIMIT 1
            ) r ON true
       LEFT JOIN LATERAL (
-           -- "The first row from here on" can only be read from job_lane. With equalities instead, a planner that
-           -- misjudges the lane would walk job_pkey. The row may belong to the next lane; the lock below rejects it.
+           -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey. Without an
+           -- upper bound, PostgreSQL would compare every later entry of the index page.
            SELECT j.id
              FROM outbox.job j
-            WHERE j.holds_lane AND j.entity_key IS NOT NULL
-              AND (j.destination, j.entity_key, j.id) > (l.destination, l.entity_key, 0)
+            WHERE j.holds_lane AND j.destination = l.destination AND j.entity_key BETWEEN l.entity_key AND l.entity_key
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) h ON true

@@ -59,8 +59,8 @@ started AS (
                     LIMIT 1),
                   (SELECT h.id
                      FROM outbox.job h
-                    WHERE h.holds_lane AND h.entity_key IS NOT NULL
-                      AND (h.destination, h.entity_key, h.id) > (%(destination)s::text, d.entity_key, 0)
+                    WHERE h.holds_lane AND h.destination = %(destination)s::text
+                      AND h.entity_key BETWEEN d.entity_key AND d.entity_key
                     ORDER BY h.destination, h.entity_key, h.id
                     LIMIT 1))))
     RETURNING j.id, j.destination, j.topic, j.entity_key, j.idempotency_key,

@@ -19,14 +19,13 @@ WITH holder AS MATERIALIZED (
             LIMIT 1
            ) r ON true
       LEFT JOIN LATERAL (
-           -- "The first row from here on" can only be read from job_lane; see claim.sql.
-           SELECT j.id, j.destination, j.entity_key
+           -- BETWEEN can only be read from job_lane; see claim.sql.
+           SELECT j.id
              FROM outbox.job j
-            WHERE j.holds_lane AND j.entity_key IS NOT NULL
-              AND (j.destination, j.entity_key, j.id) > (l.destination, l.entity_key, 0)
+            WHERE j.holds_lane AND j.destination = l.destination AND j.entity_key BETWEEN l.entity_key AND l.entity_key
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
-           ) h ON h.destination = l.destination AND h.entity_key = l.entity_key
+           ) h ON true
      WHERE coalesce(r.id, h.id) IS NOT NULL
      ORDER BY coalesce(r.id, h.id)
 )

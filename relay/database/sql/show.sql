@@ -29,14 +29,11 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, 
                  FROM outbox.job r
                 WHERE r.status = 'running' AND r.destination = j.destination AND r.entity_key = j.entity_key
                 LIMIT 1),
-              (SELECT f.id
-                 FROM (SELECT k.id, k.destination, k.entity_key
-                         FROM outbox.job k
-                        WHERE k.holds_lane AND k.entity_key IS NOT NULL
-                          AND (k.destination, k.entity_key, k.id) > (j.destination, j.entity_key, 0)
-                        ORDER BY k.destination, k.entity_key, k.id
-                        LIMIT 1) f
-                WHERE f.destination = j.destination AND f.entity_key = j.entity_key)) AS id
+              (SELECT k.id
+                 FROM outbox.job k
+                WHERE k.holds_lane AND k.destination = j.destination AND k.entity_key BETWEEN j.entity_key AND j.entity_key
+                ORDER BY k.destination, k.entity_key, k.id
+                LIMIT 1)) AS id
        ) holder ON j.holds_lane AND j.entity_key IS NOT NULL
   LEFT JOIN LATERAL (
        SELECT k.id, k.status, k.attempts, k.max_attempts, k.run_at, k.locked_by, k.finished_at,
