@@ -116,7 +116,7 @@ def cap_of_each(registered: int) -> int:
 async def _take(transaction: Transaction) -> list[Gauge]:
     """Returns a new sample, without the gauges that are 0: thousands of destinations may have no jobs."""
     cap = cap_of_each(len(await transaction.fetch("registry", {})))
-    status = [DestinationStatus(*row) for row in await transaction.fetch("status", {"cap": cap})]
+    status = [DestinationStatus(*row) for row in await transaction.fetch("status", {"cap": cap, "running": False})]
     names = [each.name for each in status]
     some = {"destinations": names, "walk": share(LANES, len(names)), "show": None, "cap": BEHIND, "retired": False}
     lanes = [WaitingLane(*row) for row in await transaction.fetch("lanes", some)]

@@ -133,7 +133,7 @@ async def status(database: Database, registered: int) -> Status:
     """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
     found, unrouted, replicas, published, attempts = await database.transact(
-        ("status", {"cap": cap}),
+        ("status", {"cap": cap, "running": True}),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
         ("conditions", {"destinations": None}),

@@ -93,7 +93,7 @@ class Claimer:
         """Handles the first due row of each range, which the scout found in `took_s`; it polls again in `pause_s`."""
         now_s = time.monotonic()
         if took_s > _SLOW_S:
-            self._slow_until_s = now_s + pause_s + _SLOW_FOR_S
+            self._slow_until_s = now_s + pause_s + took_s + _SLOW_FOR_S
         for due in first_due:
             schedule = self._schedules.get(due.destination)
             if schedule is None:  # served by other replicas only
@@ -138,7 +138,7 @@ class Claimer:
             claimed = await self._store.claim(ranges, payload_bytes=payload_bytes)
         took_s = time.monotonic() - now_s
         if took_s > _SLOW_S * (1 + len(claimed.jobs) / 50):
-            self._slow_until_s = now_s + took_s + _SLOW_FOR_S
+            self._slow_until_s = max(self._slow_until_s, now_s + took_s + _SLOW_FOR_S)
         # A destination that was removed meanwhile has another schedule if it is back.
         current = {name: each for name, each in capacities.items() if self._schedules.get(name) is schedules[name]}
         self._reschedule(current, claimed, shares)
@@ -167,7 +167,7 @@ class Claimer:
         jobs, more = await self._store.claim_few(name, width=width)
         now_s = time.monotonic()
         if now_s - sent_s > _SLOW_S:
-            self._slow_until_s = now_s + _SLOW_FOR_S
+            self._slow_until_s = max(self._slow_until_s, now_s + _SLOW_FOR_S)
         if self._schedules.get(name) is schedule:  # not removed while the claim was under way
             self._pause(schedule, now_s, found=bool(jobs), skipped=False)
             if more or schedule.woken:

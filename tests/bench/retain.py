@@ -97,7 +97,7 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
         "cap": cap,
         "retired": True,
     }
-    return [("status", {"cap": cap}), ("lanes", lanes), ("unrouted", {"cap": cap}), ("replicas", {})]
+    return [("status", {"cap": cap, "running": True}), ("lanes", lanes), ("unrouted", {"cap": cap}), ("replicas", {})]
 
 
 class Report:

@@ -1,10 +1,10 @@
 """Whether deliveries cost more, or an urgent job waits longer, where a table is large or in trouble.
 
-`python -m tests.bench.troubles [--quick] [--backlog JOBS]`. In each case one replica delivers as fast as it can from
-a backlog that is held at its size while jobs go in and out, beside what is in trouble; every 20 ms a job of the most
-urgent priority is committed for the same destination. What counts is the ratio to the first case, a backlog of 1,000
-and nothing else. `tests.bench.flat` has the pages that a claim touches in these cases. With `--backlog` the only other
-case is one of that size.
+`python -m tests.bench.troubles [--quick] [--backlog JOBS] [--seconds SECONDS]`. In each case one replica delivers as
+fast as it can from a backlog that is held at its size while jobs go in and out, beside what is in trouble; every 20 ms
+a job of the most urgent priority is committed for the same destination. What counts is the ratio to the first case, a
+backlog of 1,000 and nothing else. `tests.bench.flat` has the pages that a claim touches in these cases. With
+`--backlog` the only other case is one of that size.
 """
 
 import argparse
@@ -223,11 +223,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="a twentieth of the sizes")
     parser.add_argument("--backlog", type=int, help="only one of so many jobs, beside a small one")
+    parser.add_argument("--seconds", type=float, help="of each case; 60 include every kind of maintenance")
     arguments = parser.parse_args()
     quick, jobs = arguments.quick, arguments.backlog
     chosen = [backlog(1_000), backlog(jobs)] if jobs else cases(0.05 if quick else 1.0)
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_OPTIONS) as postgres:
-        faults = table(costs(sandbox, postgres, chosen, SECONDS / 2 if quick else SECONDS))
+        faults = table(costs(sandbox, postgres, chosen, arguments.seconds or (SECONDS / 2 if quick else SECONDS)))
     for fault in faults:
         print(f"troubles: {fault}, more than {MOST}", file=sys.stderr)
     return int(bool(faults))

@@ -452,10 +452,8 @@ async def test_while_claims_are_fast_the_next_one_finds_a_late_commit(harness: H
     assert [each.id for each in await harness.claim()] == [2]
 
 
-async def test_after_a_slow_claim_only_the_scout_finds_a_late_commit(
-    harness: Harness, connection: Connection, database: str
-) -> None:
-    await insert(connection, 1)
+async def claim_slowly(harness: Harness, database: str) -> list[Job]:
+    """Claims while a lock delays the statement."""
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("LOCK TABLE outbox.destination IN ACCESS EXCLUSIVE MODE")
         claim = asyncio.create_task(harness.claim())
@@ -465,7 +463,14 @@ async def test_after_a_slow_claim_only_the_scout_finds_a_late_commit(
         # Long enough to count as slow.
         await other.execute("SELECT pg_sleep(0.05)")
         await other.commit()
-    assert [each.id for each in await claim] == [1]
+    return await claim
+
+
+async def test_after_a_slow_claim_only_the_scout_finds_a_late_commit(
+    harness: Harness, connection: Connection, database: str
+) -> None:
+    await insert(connection, 1)
+    assert [each.id for each in await claim_slowly(harness, database)] == [1]
 
     await commit_late(connection)
     await insert(connection, 1)
@@ -482,6 +487,19 @@ async def test_a_slow_scout_makes_claims_slow_until_its_next_poll(harness: Harne
     assert harness.claimer._slow_until_s > time.monotonic() + 10.0
     await commit_late(connection)
     assert await harness.claim() == []
+
+
+async def test_a_slow_claim_does_not_cut_the_scouts_period_short(harness: Harness, database: str) -> None:
+    harness.claimer.on_scouted([], took_s=0.5, pause_s=POLL_S)
+    until_s = harness.claimer._slow_until_s
+    await claim_slowly(harness, database)
+    assert harness.claimer._slow_until_s == until_s
+
+
+async def test_claims_stay_slow_during_the_scouts_next_poll(harness: Harness) -> None:
+    began_s = time.monotonic()
+    harness.claimer.on_scouted([], took_s=10.0, pause_s=30.0)
+    assert harness.claimer._slow_until_s > began_s + 40.0
 
 
 async def test_claims_without_result_stop_until_the_scout_finds_a_job(harness: Harness, connection: Connection) -> None:

@@ -1,19 +1,31 @@
--- Claims with an expired lease whose row is not locked, at most `limit` of each destination. If no job is running at all,
--- one row of nulls.
+-- Claims with an expired lease whose row is not locked, at most `limit` of each destination. A last row only has the
+-- seconds until the first lease of any destination expires, which are null if no job is running.
 --
 -- The sweep must see such a claim twice before it reclaims the job; see reclaim.sql.
 --
 -- locks   SKIP LOCKED, only to leave out locked rows. The locks end with this statement's transaction.
--- index   job_running, in full: it has only the jobs in flight.
-SELECT j.id, j.claims, j.locked_by
-  FROM unnest(%(destinations)s::text[]) AS d (name)
+-- index   job_running, in full: it has only the jobs in flight. It is read once, since it also has a dead entry for
+--         every job that was delivered while vacuum is held back. Then job_pkey for each expired lease.
+-- order   id; the row without one comes last.
+WITH running AS MATERIALIZED (
+    SELECT j.destination, min(j.locked_until) AS first_expiry,
+           array_agg(j.id) FILTER (WHERE j.locked_until < now()) AS expired_ids
+      FROM outbox.job j
+     WHERE j.status = 'running'
+     GROUP BY j.destination
+)
+SELECT j.id, j.claims, j.locked_by, NULL::float8 AS first_expiry_s
+  FROM running r
  CROSS JOIN LATERAL (
+       -- Only a running job has a `locked_until`.
        SELECT k.id, k.claims, k.locked_by
          FROM outbox.job k
-        WHERE k.status = 'running' AND k.destination = d.name AND k.locked_until < now()
+        WHERE k.id = ANY (r.expired_ids) AND k.locked_until < now()
         LIMIT %(limit)s
           FOR UPDATE SKIP LOCKED
        ) j
+ WHERE r.destination = ANY (%(destinations)s::text[])
  UNION ALL
-SELECT NULL, NULL, NULL
- WHERE NOT EXISTS (SELECT FROM outbox.job r WHERE r.status = 'running')
+SELECT NULL, NULL, NULL, extract(epoch FROM min(r.first_expiry) - now())::float8
+  FROM running r
+ ORDER BY id

@@ -6,7 +6,7 @@
 --
 -- locks   none. Rows that a claim has locked are returned too.
 -- index   job_due, in steps from the first row of one range to the first row of the next. Each step has to pass the
---         dead rows before its row that vacuum could not remove yet. No other statement of the relay does that.
+--         dead rows before its row that vacuum could not remove yet.
 -- order   that of the index; the row without a destination comes last.
 WITH RECURSIVE front AS (
     (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at, j.id

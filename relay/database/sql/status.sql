@@ -7,21 +7,36 @@
 -- jobs have no index of their own. They are counted among the first `cap` jobs with `holds_lane`, and `blocked_more`
 -- says that there are others. The rate covers the newest 2,000 finished jobs of all destinations, at most one minute.
 --
+-- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
+-- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
+-- and unregistered destinations, and returns 0 for the others.
+--
 -- locks   none.
--- index   one each: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Names are found by stepping
---         from one to the next in job_due, job_running and job_dead.
+-- index   one each: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Unregistered names are found by
+--         stepping from one to the next in job_due, job_running and job_dead, in the gaps between the registered ones.
 -- order   name.
 WITH RECURSIVE step AS (
     SELECT '' AS name
      UNION ALL
-    SELECT (SELECT least(
+    SELECT CASE WHEN gap.until IS NULL THEN least(
                 (SELECT j.destination FROM outbox.job j
-                  WHERE j.status = 'pending' AND j.destination > s.name ORDER BY j.destination LIMIT 1),
+                  WHERE j.status = 'pending' AND j.destination > s.name ORDER BY 1 LIMIT 1),
                 (SELECT j.destination FROM outbox.job j
-                  WHERE j.status = 'running' AND j.destination > s.name ORDER BY j.destination LIMIT 1),
+                  WHERE j.status = 'running' AND j.destination > s.name ORDER BY 1 LIMIT 1),
                 (SELECT j.destination FROM outbox.job j
-                  WHERE j.status = 'dead' AND j.destination > s.name ORDER BY j.destination LIMIT 1)))
+                  WHERE j.status = 'dead' AND j.destination > s.name ORDER BY 1 LIMIT 1))
+           ELSE least(
+                (SELECT j.destination FROM outbox.job j
+                  WHERE j.status = 'pending' AND j.destination > s.name AND j.destination < gap.until ORDER BY 1 LIMIT 1),
+                (SELECT j.destination FROM outbox.job j
+                  WHERE j.status = 'running' AND j.destination > s.name AND j.destination < gap.until ORDER BY 1 LIMIT 1),
+                (SELECT j.destination FROM outbox.job j
+                  WHERE j.status = 'dead' AND j.destination > s.name AND j.destination < gap.until ORDER BY 1 LIMIT 1),
+                gap.until)
+           END
       FROM step s
+      LEFT JOIN LATERAL (SELECT r.name AS until FROM outbox.destination r WHERE r.name > s.name ORDER BY 1 LIMIT 1) gap
+           ON true
      WHERE s.name IS NOT NULL
 ),
 finished AS MATERIALIZED (
@@ -37,7 +52,7 @@ finished AS MATERIALIZED (
      GROUP BY f.destination
 )
 SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS retired, d.paused_why,
-       due.jobs AS due, extract(epoch FROM greatest(due.oldest_age, heads.oldest_age))::float8 AS oldest_due_age_s,
+       due.jobs AS due, extract(epoch FROM greatest(due.oldest_age, first.oldest_age))::float8 AS oldest_due_age_s,
        later.jobs AS later, running.jobs AS running, lanes.blocked AS blocked, lanes.more AS blocked_more,
        dead.jobs AS dead, blocking.jobs AS standing_lanes,
        coalesce(f.jobs / greatest(1.0, extract(epoch FROM f.span)), 0)::float8 AS done_per_s
@@ -49,45 +64,50 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
   LEFT JOIN outbox.destination d ON d.name = n.name
   LEFT JOIN finished f ON f.destination = n.name
  CROSS JOIN LATERAL (
+       -- The first pending job of each range, where the counts start. A count that stops early has not seen the later
+       -- ranges, and the oldest job may be a retry or of low priority.
+       SELECT array_agg(level.priority) AS priorities, array_agg(kind.retries) AS retries,
+              array_agg(j.run_at) AS run_ats, array_agg(j.id) AS ids,
+              max(now() - coalesce(j.scheduled_at, j.created_at)) FILTER (WHERE j.run_at <= now()) AS oldest_age
+         FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
+        CROSS JOIN unnest('{f,t}'::boolean[]) AS kind (retries)
+        CROSS JOIN LATERAL (
+              SELECT k.run_at, k.id, k.scheduled_at, k.created_at
+                FROM outbox.job k
+               WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                 AND (k.attempts > 0) = kind.retries
+               ORDER BY k.run_at, k.id
+               LIMIT 1) j) first
+ CROSS JOIN LATERAL (
        SELECT count(*) AS jobs, max(now() - coalesce(c.scheduled_at, c.created_at)) AS oldest_age
          FROM (SELECT j.scheduled_at, j.created_at
-                 FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
-                CROSS JOIN unnest('{f,t}'::boolean[]) AS kind (retries)
+                 FROM unnest(first.priorities, first.retries, first.run_ats, first.ids) AS r (priority, retries, run_at, id)
                 CROSS JOIN LATERAL (
                       SELECT k.scheduled_at, k.created_at
                         FROM outbox.job k
-                       WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
-                         AND (k.attempts > 0) = kind.retries AND k.run_at <= now()
+                       WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = r.priority
+                         AND (k.attempts > 0) = r.retries AND (k.run_at, k.id) >= (r.run_at, r.id) AND k.run_at <= now()
                        ORDER BY k.run_at, k.id
                        LIMIT %(cap)s) j
                 LIMIT %(cap)s) c) due
  CROSS JOIN LATERAL (
-       -- A count that stops early has not seen the later ranges, and the oldest job may be a retry or of low priority.
-       SELECT max(now() - coalesce(j.scheduled_at, j.created_at)) AS oldest_age
-         FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
-        CROSS JOIN unnest('{f,t}'::boolean[]) AS kind (retries)
-        CROSS JOIN LATERAL (
-              SELECT k.scheduled_at, k.created_at
-                FROM outbox.job k
-               WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
-                 AND (k.attempts > 0) = kind.retries AND k.run_at <= now()
-               ORDER BY k.run_at, k.id
-               LIMIT 1) j) heads
- CROSS JOIN LATERAL (
        SELECT count(*) AS jobs
          FROM (SELECT
-                 FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
-                CROSS JOIN unnest('{f,t}'::boolean[]) AS kind (retries)
+                 FROM unnest(first.priorities, first.retries) AS r (priority, retries)
                 CROSS JOIN LATERAL (
                       SELECT
                         FROM outbox.job k
-                       WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
-                         AND (k.attempts > 0) = kind.retries AND k.run_at > now()
+                       WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = r.priority
+                         AND (k.attempts > 0) = r.retries AND k.run_at > now()
                        LIMIT %(cap)s) j
                 LIMIT %(cap)s) c) later
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs
-         FROM (SELECT FROM outbox.job j WHERE j.status = 'running' AND j.destination = n.name LIMIT %(cap)s) c) running
+         FROM (SELECT
+                 FROM outbox.job j
+                WHERE j.status = 'running' AND j.destination = n.name
+                  AND (%(running)s::boolean OR d.name IS NULL OR d.retired_at IS NOT NULL)
+                LIMIT %(cap)s) c) running
  CROSS JOIN LATERAL (
        SELECT count(*) FILTER (WHERE c.status = 'blocked') AS blocked, count(*) = %(cap)s AS more
          FROM (SELECT j.status
