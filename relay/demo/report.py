@@ -124,11 +124,12 @@ class Summary:
 
 @dataclass(slots=True)
 class _LastRequest:
-    """The last request of a lane."""
+    """The last request of a lane. `free_s` says when the lane became free for each sequence number."""
 
     sequence: int = 0
     ended_s: float = 0.0
     accepted: bool = True
+    free_s: dict[int, float] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -175,8 +176,9 @@ class Tally:
         A receiver may work on an abandoned request for any length of time, so such a request can only be too early.
         """
         last = self._lanes[arrival.destination, arrival.entity]
+        free_s = last.free_s.setdefault(arrival.sequence, last.ended_s)
         if arrival.abandoned and arrival.sequence <= last.sequence:
-            return False
+            return arrival.started_s < free_s
         same = arrival.sequence == last.sequence
         wrong = arrival.sequence < last.sequence or arrival.started_s < last.ended_s or (not same and not last.accepted)
         last.accepted = arrival.accepted or (same and last.accepted)

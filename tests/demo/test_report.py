@@ -138,6 +138,11 @@ def test_an_early_job_is_an_inversion_even_if_abandoned() -> None:
     assert summarise(arrivals=(arrival(1, "a", accepted=False), abandoned(2, "b"))).inversions == 1
 
 
+def test_an_early_job_is_found_even_if_its_retry_ends_first() -> None:
+    arrivals = (arrival(1, "a", at=(1.0, 3.0)), arrival(2, "b", at=(5.0, 6.0)), abandoned(2, "b", at=(2.0, 7.0)))
+    assert summarise(arrivals=arrivals).inversions == 1
+
+
 def test_each_lane_has_its_own_order() -> None:
     arrivals = (
         Arrival("audit", "order-1", 9, "a", 1.0, 3.0, accepted=False, verified=True),
