@@ -109,8 +109,7 @@ class RetentionSection(Section):
     """Maximum number of rows that one statement deletes."""
     sweep_s: Seconds = 5.0
     """Pause between two rounds of maintenance: expired leases, retention and gauges. While there
-    is nothing to do, retention and gauges pause up to 12 times as long. While no lease is about
-    to expire, the search for expired ones pauses up to a third of `replica.lease_s`."""
+    is nothing to do, retention and gauges pause up to 12 times as long."""
 
 
 class RegistrySection(Section):

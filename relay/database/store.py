@@ -138,12 +138,13 @@ class Store:
     async def expired_leases(self, destinations: Sequence[Destination], *, limit: int) -> tuple[list[Token], float]:
         """Returns claims with an expired lease whose row is not locked, at most `limit` of each destination.
 
-        Also returns for how many seconds no lease can expire, at most a third of a lease: others may use shorter ones.
+        Also returns for how many seconds no lease can expire: a third of a lease if no job is running, otherwise 0.
         """
         parameters = {"destinations": [each.name for each in destinations], "limit": limit}
-        [[*found, (*_, first_s)]] = await self._database.transact(("expired_leases", parameters))
-        rest_s = min(self._lease_s / 3, self._lease_s if first_s is None else max(0.0, first_s))
-        return [(id_, claims, locked_by) for id_, claims, locked_by, _ in found], rest_s
+        [found] = await self._database.transact(("expired_leases", parameters))
+        if found == [(None, None, None)]:
+            return [], self._lease_s / 3
+        return [(id_, claims, locked_by) for id_, claims, locked_by in found], 0.0
 
     async def reclaim(self, destinations: Sequence[Destination], expired: Collection[Token]) -> list[Reclaimed]:
         """Reclaims the jobs of these claims if their leases are still expired. Locked jobs are left as they are."""

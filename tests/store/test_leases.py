@@ -143,14 +143,11 @@ async def test_a_job_changed_since_its_lease_was_seen_is_not_reclaimed(
     assert await jobs.row(id_) == before
 
 
-async def test_the_sweep_may_rest_until_the_first_lease_expires(store: Store, jobs: Jobs) -> None:
+async def test_no_lease_expires_soon_while_no_job_runs(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     assert await store.expired_leases([webhook()], limit=10) == ([], LEASE_S / 3)
     [job] = await claim(store)
-    assert await store.expired_leases([webhook()], limit=10) == ([], LEASE_S / 3)
-    await jobs.change(job.id, "locked_until = now() + interval '9 s'")
-    _, rest_s = await store.expired_leases([webhook()], limit=10)
-    assert 0 < rest_s <= 9 < LEASE_S / 3
+    assert await store.expired_leases([webhook()], limit=10) == ([], 0.0)
     await jobs.change(job.id, EXPIRED)
     assert await store.expired_leases([webhook()], limit=10) == ([job.token], 0.0)
 

@@ -1,20 +1,18 @@
--- Claims with an expired lease whose row is not locked, at most `limit` of each destination. A last row only has the
--- seconds until the first lease of any destination expires, which are null if no job is running.
+-- Claims with an expired lease whose row is not locked, at most `limit` of each destination. If no job is running at all,
+-- one row of nulls.
 --
 -- The sweep must see such a claim twice before it reclaims the job; see reclaim.sql.
 --
 -- locks   SKIP LOCKED, only to leave out locked rows. The locks end with this statement's transaction.
 -- index   job_running, in full: it has only the jobs in flight. It is read once, since it also has a dead entry for
 --         every job that was delivered while vacuum is held back. Then job_pkey for each expired lease.
--- order   id; the row without one comes last.
 WITH running AS MATERIALIZED (
-    SELECT j.destination, min(j.locked_until) AS first_expiry,
-           array_agg(j.id) FILTER (WHERE j.locked_until < now()) AS expired_ids
+    SELECT j.destination, array_agg(j.id) FILTER (WHERE j.locked_until < now()) AS expired_ids
       FROM outbox.job j
      WHERE j.status = 'running'
      GROUP BY j.destination
 )
-SELECT j.id, j.claims, j.locked_by, NULL::float8 AS first_expiry_s
+SELECT j.id, j.claims, j.locked_by
   FROM running r
  CROSS JOIN LATERAL (
        -- Only a running job has a `locked_until`.
@@ -26,6 +24,5 @@ SELECT j.id, j.claims, j.locked_by, NULL::float8 AS first_expiry_s
        ) j
  WHERE r.destination = ANY (%(destinations)s::text[])
  UNION ALL
-SELECT NULL, NULL, NULL, extract(epoch FROM min(r.first_expiry) - now())::float8
-  FROM running r
- ORDER BY id
+SELECT NULL, NULL, NULL
+ WHERE NOT EXISTS (SELECT FROM running)
