@@ -137,7 +137,7 @@ def many(
     probes: int = PROBES,
 ) -> list[Many]:
     """Each number of destinations; the pages for one job are the median of so many."""
-    rig = Rig(sandbox, postgres, "many")
+    rig = Rig(sandbox, postgres, "_".join(["many", *map(str, numbers)]))
     return [_many(postgres, rig, destinations, seconds, probes) for destinations in numbers]
 
 
