@@ -177,6 +177,7 @@ async def test_a_request_that_expires_behind_another_is_unanswered(listen: Liste
         await asyncio.to_thread(listening.printed.wait)
         listening.printed.clear()
         assert isinstance(await listening.send(deadline_s=1), Fault)
+        await asyncio.sleep(0)  # The event loop closes an aborted socket in its next turn.
     await first
     await asyncio.to_thread(listening.printed.wait)
     assert [each.status for each in listening.requests] == [204, None]
