@@ -75,8 +75,11 @@ async def test_a_graceful_stop_finishes_or_releases_open_requests(
     replica = await installation.start()
     await receiver.wait_arrived(2)
     receiver.answer = accept
+    await until(jobs.connection, "SELECT EXISTS (SELECT FROM outbox.replica)")
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", at_once=False)
+    # It leaves the fleet after its last claim, which could otherwise take the lane's next job.
+    await until(jobs.connection, "SELECT NOT EXISTS (SELECT FROM outbox.replica)")
     quick.release(finished[0])
     await until(jobs.connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", finished[0])
     replica.signal(signal.SIGTERM)
