@@ -7,7 +7,9 @@
 --   due            locks the due rows in the given ranges.
 --   holder         finds the holder of each lane that has a due row.
 --   locked_holder  locks the holders and reads them again.
---   candidate      picks the jobs to start: due jobs without an entity key, and holders that are due.
+--   candidate      has the jobs that may start: due jobs without an entity key, and holders that are due.
+--   ranked         says which of them fit into the free slots and bytes.
+--   picked         has the jobs to start. If all candidates fit together, `ranked` is not executed.
 --   started        makes these jobs running.
 --   blocked        sets the due rows behind a holder to `blocked`, so that they leave the due index.
 --
@@ -110,6 +112,21 @@ locked_holder AS MATERIALIZED (
            ) j
 ),
 candidate AS MATERIALIZED (
+    SELECT c.*
+      FROM (SELECT d.id, d.destination, d.ordinal, d.free, d.retries_free, d.max_bytes, d.run_at, d.retry,
+                   coalesce(d.payload_bytes, d.body_bytes) AS bytes
+              FROM due d
+             WHERE d.entity_key IS NULL
+             UNION ALL
+            SELECT h.id, h.destination, h.ordinal, h.free, h.retries_free, h.max_bytes, h.run_at, h.retry,
+                   coalesce(h.payload_bytes, h.body_bytes) AS bytes
+              FROM locked_holder h
+             WHERE h.can_run
+           ) c
+     -- A job whose payload was removed by hand cannot be sent. It stays due.
+     WHERE c.bytes IS NOT NULL
+),
+ranked AS (
     SELECT c.id,
            c.allowed
            AND c.rank <= c.free
@@ -122,21 +139,21 @@ candidate AS MATERIALIZED (
                             OVER (PARTITION BY a.destination ORDER BY a.ordinal, a.run_at, a.id) AS rank
               FROM (SELECT u.*, NOT u.retry OR row_number() OVER (PARTITION BY u.destination, u.retry
                                 ORDER BY u.ordinal, u.run_at, u.id) <= u.retries_free AS allowed
-                      FROM (SELECT d.id, d.destination, d.ordinal, d.free, d.retries_free, d.max_bytes, d.run_at,
-                                   d.retry, coalesce(d.payload_bytes, d.body_bytes) AS bytes
-                              FROM due d
-                             WHERE d.entity_key IS NULL
-                             UNION ALL
-                            SELECT h.id, h.destination, h.ordinal, h.free, h.retries_free, h.max_bytes, h.run_at,
-                                   h.retry, coalesce(h.payload_bytes, h.body_bytes) AS bytes
-                              FROM locked_holder h
-                             WHERE h.can_run
-                           ) u
+                      FROM candidate u
                    ) a
            ) c
 ),
+picked AS MATERIALIZED (
+    SELECT CASE WHEN count(*) <= min(c.free)
+                 AND count(*) FILTER (WHERE c.retry) <= min(c.retries_free)
+                 AND sum(c.bytes) <= least(min(c.max_bytes), %(payload_bytes)s::bigint)
+                THEN array_agg(c.id)
+                ELSE ARRAY(SELECT r.id FROM ranked r WHERE r.fits)
+           END AS ids
+      FROM candidate c
+),
 batch AS MATERIALIZED (
-    SELECT ARRAY(SELECT c.id FROM candidate c WHERE c.fits) AS start_ids,
+    SELECT p.ids AS start_ids,
            ARRAY(SELECT d.id
                    FROM due d
                    JOIN locked_holder h ON h.destination = d.destination AND h.entity_key = d.entity_key
@@ -145,8 +162,8 @@ batch AS MATERIALIZED (
            -- would bring its lane back into the due index.
            ARRAY(SELECT h.id
                    FROM locked_holder h
-                   JOIN candidate c ON c.id = h.id
-                  WHERE h.status = 'blocked' AND NOT c.fits) AS unblock_ids
+                  WHERE h.status = 'blocked' AND h.can_run AND h.id <> ALL (p.ids)) AS unblock_ids
+      FROM picked p
 ),
 started AS (
     UPDATE outbox.job j

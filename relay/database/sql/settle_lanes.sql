@@ -1,5 +1,5 @@
 -- Advances lanes whose holder has just finished: starts the next job if `chain` is set, otherwise makes a blocked one
--- due.
+-- due. As in claim.sql, a job without a payload is not started.
 --
 -- Always a separate statement after the one that changed the holder, in the same transaction. It needs a snapshot that
 -- is newer than that row lock. Otherwise it could miss a job that a claim blocked meanwhile, and strand it.
@@ -15,12 +15,13 @@ WITH lane AS MATERIALIZED (
 ),
 holder AS MATERIALIZED (
     SELECT h.id,
-           l.chain AND (SELECT d.paused_at FROM outbox.destination d WHERE d.name = l.destination) IS NULL AS chain
+           l.chain AND h.has_payload
+           AND (SELECT d.paused_at FROM outbox.destination d WHERE d.name = l.destination) IS NULL AS chain
       FROM lane l
      CROSS JOIN LATERAL (
            -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey. Without an
            -- upper bound, a lane that has no next job would cost a walk through the dead entries of others.
-           SELECT j.id
+           SELECT j.id, num_nonnulls(j.payload, j.body) > 0 AS has_payload
              FROM outbox.job j
             WHERE j.holds_lane AND j.destination = l.destination
               AND j.entity_key BETWEEN l.entity_key AND l.entity_key
