@@ -14,6 +14,7 @@ from relay.pipeline.budget import LARGEST_PAYLOAD, Capacities, share
 from relay.pipeline.flag import IdleFlag
 from relay.pipeline.schedule import Schedule
 from relay.pipeline.search import PRIORITIES, RANGES
+from relay.rules.slowness import Slowness
 
 _SHORTEST_PAUSE_S = 0.005
 # While producers send no NOTIFY, claims for a destination stop after this pause and the scout takes over.
@@ -22,10 +23,6 @@ _UNANNOUNCED_PAUSE_S = 0.05
 _SHARED_PAUSE_S = 0.05
 # A claim reads a few pages for each destination, even without a due job, and all of them wait for its result.
 _MOST_DESTINATIONS = 50
-# A claim or a scout's query that takes longer has read dead index entries that vacuum could not remove yet.
-# Claims count as slow for a short time after it, since a new connection is slow too. The scout's slow polls extend it.
-_SLOW_S = 0.020
-_SLOW_FOR_S = 2.0
 # The short claim starts at most so many jobs of each range.
 _MOST_FEW = 4
 
@@ -61,7 +58,7 @@ class Claimer:
         self._poll_s = poll_s
         self._rng = rng
         self._flag = flag
-        self._slow_until_s = 0.0
+        self._slowness = Slowness()
 
     def configure(self, destinations: Sequence[Destination]) -> None:
         """Claims for these destinations from now on, and at once for new ones."""
@@ -92,8 +89,7 @@ class Claimer:
     def on_scouted(self, first_due: Sequence[FirstDue], *, took_s: float, pause_s: float) -> None:
         """Handles the first due row of each range, which the scout found in `took_s`; it polls again in `pause_s`."""
         now_s = time.monotonic()
-        if took_s > _SLOW_S:
-            self._slow_until_s = now_s + pause_s + took_s + _SLOW_FOR_S
+        self._slowness.scouted(now_s, took_s=took_s, pause_s=pause_s)
         for due in first_due:
             schedule = self._schedules.get(due.destination)
             if schedule is None:  # served by other replicas only
@@ -125,7 +121,7 @@ class Claimer:
         schedules = {name: self._schedules[name] for name in capacities}
         totals = {name: each.total for name, each in schedules.items() if each.total is not None}
         shares = {name: share(self._dispatcher, name, destinations=len(capacities)) for name in capacities}
-        slow = now_s < self._slow_until_s
+        slow = now_s < self._slowness.until_s
         ranges = [
             each
             for name, schedule in schedules.items()
@@ -137,8 +133,7 @@ class Claimer:
         else:
             claimed = await self._store.claim(ranges, payload_bytes=payload_bytes)
         took_s = time.monotonic() - now_s
-        if took_s > _SLOW_S * (1 + len(claimed.jobs) / 50):
-            self._slow_until_s = max(self._slow_until_s, now_s + took_s + _SLOW_FOR_S)
+        self._slowness.claimed(now_s + took_s, took_s=took_s, jobs=len(claimed.jobs))
         # A destination that was removed meanwhile has another schedule if it is back.
         current = {name: each for name, each in capacities.items() if self._schedules.get(name) is schedules[name]}
         self._reschedule(current, claimed, shares)
@@ -152,7 +147,7 @@ class Claimer:
         [(name, capacity)] = capacities.items()
         schedule = self._schedules[name]
         # While claims are slow, a long one can start behind the dead index entries.
-        if not schedule.rested or schedule.total is not None or time.monotonic() < self._slow_until_s:
+        if not schedule.rested or schedule.total is not None or time.monotonic() < self._slowness.until_s:
             return 0
         payloads = share(self._dispatcher, name, destinations=1) // LARGEST_PAYLOAD
         few = min(_MOST_FEW, min(capacity.jobs, payloads) // RANGES, capacity.retries // len(PRIORITIES))
@@ -166,8 +161,7 @@ class Claimer:
         schedule.rested = False
         jobs, more = await self._store.claim_few(name, width=width)
         now_s = time.monotonic()
-        if now_s - sent_s > _SLOW_S:
-            self._slow_until_s = max(self._slow_until_s, now_s + _SLOW_FOR_S)
+        self._slowness.claimed(now_s, took_s=now_s - sent_s, jobs=len(jobs))
         if self._schedules.get(name) is schedule:  # not removed while the claim was under way
             self._pause(schedule, now_s, found=bool(jobs), skipped=False)
             if more or schedule.woken:

@@ -36,7 +36,7 @@ class _RangeKey(NamedTuple):
 class Search:
     """Says where the next claim searches, and records how far claims have come."""
 
-    __slots__ = ("_continue_after", "_first_due", "_read_up_to", "_turn", "_width")
+    __slots__ = ("_backlog", "_continue_after", "_first_due", "_read_up_to", "_turn", "_width")
 
     def __init__(self) -> None:
         self._width = 0
@@ -47,6 +47,9 @@ class Search:
         self._read_up_to: dict[_RangeKey, datetime] = {}
         # The first due row as the scout found it, until a claim has started there.
         self._first_due: dict[_RangeKey, Cursor] = {}
+        # The ranges that have more rows than claims can take, and where to start: at the first due row once the scout
+        # has found it. Before that row, every job since the last vacuum has left a dead entry.
+        self._backlog: dict[_RangeKey, Cursor] = {}
 
     def ranges(
         self, name: str, capacity: Capacity, payload_bytes: int, *, slow: bool, rested: bool = False
@@ -61,18 +64,22 @@ class Search:
         for key in _range_keys(self._turn):
             width = self._rows(capacity, retries=key.retries)
             if width and (not self._continue_after or key in self._continue_after):
-                after = self._continue_after.get(key) or (self._start(key, overlap) if slow else START)
+                after = self._continue_after.get(key) or (
+                    self._start(key, overlap) if slow else self._backlog.get(key, START)
+                )
                 ranges.append(
                     Range(name, key.priority, capacity.jobs, width, after, payload_bytes, key.retries, capacity.retries)
                 )
         return ranges
 
     def record(self, scanned: Sequence[Scanned], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
-        """Records the rows that a claim read; returns whether the next claim should continue behind them at once.
+        """Records the rows that a claim read; returns whether the next claim should follow at once.
 
         It should if the claim left capacity free and a range has more rows. The rows that it read then belong to a few
-        lanes, or to locked ones. The next claim reads twice as many. `full` means that the claim left no capacity,
-        `retries_full` that it left none for retries.
+        lanes, or to locked ones. The next claim continues behind them and reads twice as many. It also should at the
+        end of a backlog, since a job may have been committed before the scout's row.
+
+        `full` means that the claim left no capacity, `retries_full` that it left none for retries.
         """
         self._read_up_to |= {
             _RangeKey(each.priority, each.retries): each.last.run_at for each in scanned if each.last.run_at
@@ -83,15 +90,20 @@ class Search:
             # Further retries are left alone while none may start.
             if each.rows >= self._rows(capacity, retries=each.retries) and not (each.retries and retries_full)
         }
-        if full or not more:
+        backlog_ended = not full and any(start != START for start in self._backlog.values())
+        self._backlog = {key: self._backlog.get(key, START) for key in more} if full else {}
+        if full or backlog_ended or not more:
             self._continue_after, self._width = {}, 0
-            return False
+            return backlog_ended
         self._continue_after, self._width = more, min(WIDEST, 2 * max(self._width, capacity.jobs))
         return True
 
     def include(self, due: FirstDue) -> None:
         """Makes the next search of a range start no later than at its first due row, as the scout found it."""
-        self._first_due[_RangeKey(due.priority, due.retries)] = due.before
+        key = _RangeKey(due.priority, due.retries)
+        self._first_due[key] = due.before
+        if key in self._backlog:
+            self._backlog[key] = due.before
 
     def _start(self, key: _RangeKey, overlap: timedelta) -> Cursor:
         # Not merged into `_read_up_to`: a claim under way, which does not know of this row, would overwrite it.

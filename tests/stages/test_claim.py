@@ -290,7 +290,7 @@ async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(harness: Ha
     await rest(harness)
     for due, found in ((1, 1), (6, 4), (0, 2)):
         await insert(connection, due)
-        harness.claimer._slow_until_s = 0.0
+        harness.claimer._slowness.until_s = 0.0
         assert len(await harness.claim()) == found
     assert harness.claimer._schedules["shop"].next_claim_s == math.inf
 
@@ -303,7 +303,7 @@ async def test_a_short_claim_ends_the_backlog_of_retries(harness: Harness, conne
     assert await harness.claim() == []
     assert harness.more["shop"]
     harness.retries_free = 64
-    harness.claimer._slow_until_s = 0.0
+    harness.claimer._slowness.until_s = 0.0
     assert len(await harness.claim()) == 1
     assert not harness.more["shop"]
 
@@ -315,7 +315,7 @@ async def rest(harness: Harness) -> None:
     harness.flag._raised_s -= 1.0
     await harness.claim()
     assert harness.claimer._schedules["shop"].next_claim_s == math.inf
-    harness.claimer._slow_until_s = 0.0
+    harness.claimer._slowness.until_s = 0.0
 
 
 @pytest.mark.parametrize("claim", ["long", "short"])
@@ -341,7 +341,7 @@ async def test_slow_claims_at_a_low_rate_are_long_and_find_late_commits(
     harness: Harness, connection: Connection
 ) -> None:
     await rest(harness)
-    harness.claimer._slow_until_s = math.inf
+    harness.claimer._slowness.until_s = math.inf
     search = harness.claimer._schedules["shop"].search
     long_claims = search._turn
     await insert(connection, 1)
@@ -447,9 +447,22 @@ async def test_while_claims_are_fast_the_next_one_finds_a_late_commit(harness: H
     await insert(connection, 1)
     await harness.claim()
     # However slow this machine was just now.
-    harness.claimer._slow_until_s = 0.0
+    harness.claimer._slowness.until_s = 0.0
     await commit_late(connection)
     assert [each.id for each in await harness.claim()] == [2]
+
+
+async def test_a_late_commit_is_found_when_a_backlog_ends(harness: Harness, connection: Connection) -> None:
+    await insert(connection, 10)
+    await harness.claim()
+    await harness.scout()
+    await commit_late(connection)
+    harness.free = 8
+    harness.claimer._slowness.until_s = 0.0
+    assert sorted(each.id for each in await harness.claim()) == [9, 10]
+    harness.claimer._slowness.until_s = 0.0
+    await harness.claimer.step()
+    assert harness.jobs[-1].id == 11
 
 
 async def claim_slowly(harness: Harness, database: str) -> list[Job]:
@@ -457,8 +470,7 @@ async def claim_slowly(harness: Harness, database: str) -> list[Job]:
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("LOCK TABLE outbox.destination IN ACCESS EXCLUSIVE MODE")
         claim = asyncio.create_task(harness.claim())
-        waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted"
-        while (await (await other.execute(waiting)).fetchone()) == (0,):
+        while not await lock_is_awaited(other):
             pass
         # Long enough to count as slow.
         await other.execute("SELECT pg_sleep(0.05)")
@@ -482,24 +494,11 @@ async def test_after_a_slow_claim_only_the_scout_finds_a_late_commit(
 async def test_a_slow_scout_makes_claims_slow_until_its_next_poll(harness: Harness, connection: Connection) -> None:
     await insert(connection, 1)
     await harness.claim()
-    harness.claimer._slow_until_s = 0.0
+    harness.claimer._slowness.until_s = 0.0
     harness.claimer.on_scouted([], took_s=0.5, pause_s=10.0)
-    assert harness.claimer._slow_until_s > time.monotonic() + 10.0
+    assert harness.claimer._slowness.until_s > time.monotonic() + 10.0
     await commit_late(connection)
     assert await harness.claim() == []
-
-
-async def test_a_slow_claim_does_not_cut_the_scouts_period_short(harness: Harness, database: str) -> None:
-    harness.claimer.on_scouted([], took_s=0.5, pause_s=POLL_S)
-    until_s = harness.claimer._slow_until_s
-    await claim_slowly(harness, database)
-    assert harness.claimer._slow_until_s == until_s
-
-
-async def test_claims_stay_slow_during_the_scouts_next_poll(harness: Harness) -> None:
-    began_s = time.monotonic()
-    harness.claimer.on_scouted([], took_s=10.0, pause_s=30.0)
-    assert harness.claimer._slow_until_s > began_s + 40.0
 
 
 async def test_claims_without_result_stop_until_the_scout_finds_a_job(harness: Harness, connection: Connection) -> None:

@@ -102,3 +102,39 @@ def test_a_row_from_before_the_year_1_does_not_end_the_search() -> None:
     search = Search()
     record(search, 8, at=EARLIEST)
     assert next_range(search, 1).after == START
+
+
+def with_backlog() -> Search:
+    """A search whose last claim left jobs of priority 1, the first of which the scout has found."""
+    search = Search()
+    record(search, 8)
+    include(search, Cursor(NOW, 3))
+    return search
+
+
+def test_claims_from_a_backlog_start_at_the_scouts_row() -> None:
+    search = with_backlog()
+    for _ in range(3):
+        assert next_range(search, 1, slow=False).after == Cursor(NOW, 3)
+        assert not record(search, 8)
+
+
+def test_the_scout_moves_the_start_of_a_backlog_back() -> None:
+    search = with_backlog()
+    include(search, SHORTLY_BEFORE)
+    assert next_range(search, 1, slow=False).after == SHORTLY_BEFORE
+
+
+def test_a_range_without_a_backlog_is_read_from_its_start() -> None:
+    search = with_backlog()
+    record(search, 7)
+    include(search, Cursor(NOW, 5))
+    assert next_range(search, 1, slow=False).after == START
+
+
+@pytest.mark.parametrize("rows", [7, 8])
+def test_one_claim_from_the_start_follows_a_backlog(rows: int) -> None:
+    search = with_backlog()
+    assert record(search, rows, full=False)
+    assert [each.after for each in search.ranges("shop", CAPACITY, 1 << 20, slow=False)] == [START] * 8
+    assert not record(search, 1, full=False)
