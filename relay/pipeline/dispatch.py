@@ -196,7 +196,7 @@ class Dispatcher:
             job = self._next(queue, now_s)
             if not queue.flow.is_full:
                 self._start(queue)
-            if queue.needs_claim(now_s):
+            if queue.ask_for_claim(now_s):
                 self._wake(queue.destination.name)
 
     def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:

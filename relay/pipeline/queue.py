@@ -39,6 +39,8 @@ class DestinationQueue:
         self._put_s = 0.0
         #: Whether the last claim may have left due jobs in the database, and due retries, for want of capacity.
         self.backlog = self.retry_backlog = False
+        # Whether a claim was asked for that has not read the capacity yet.
+        self._claim_asked = False
         #: What left free slots empty in the last claim.
         self.limit: Limit | None = None
         #: The payload bytes of the jobs that wait or are in flight.
@@ -127,6 +129,7 @@ class DestinationQueue:
 
     def capacity(self, now_s: float) -> Capacity:
         """How many jobs may be claimed now."""
+        self._claim_asked = False
         prefetch = self._prefetch(now_s)
         jobs = self.flow.free(now_s) + prefetch - self._queued(now_s)
         retries = self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
@@ -142,12 +145,16 @@ class DestinationQueue:
             return len(self.waiting)
         return len(self.waiting) - max(0, self.waiting_retries - self.flow.free_for_retries(now_s))
 
-    def needs_claim(self, now_s: float) -> bool:
-        """Whether to claim again: more jobs are due, and half of those claimed ahead have started."""
-        if not (self.backlog or self.retry_backlog):
+    def ask_for_claim(self, now_s: float) -> bool:
+        """Whether to claim again: more jobs are due, and half of those claimed ahead have started.
+
+        It asks only once between two calls of `capacity`.
+        """
+        if self._claim_asked or not (self.backlog or self.retry_backlog):
             return False
-        enough = self._prefetch(now_s) // 2
-        return (self.backlog and self._queued(now_s) <= enough) or (self.retry_backlog and len(self.waiting) <= enough)
+        waiting = self._queued(now_s) if self.backlog else len(self.waiting)
+        self._claim_asked = waiting <= self._prefetch(now_s) // 2
+        return self._claim_asked
 
     def _prefetch(self, now_s: float) -> int:
         """How many jobs to claim beyond the free slots."""

@@ -1,6 +1,7 @@
 """Signatures: Standard Webhooks (standardwebhooks.com), and HMACs in a header of their own for other receivers."""
 
 import binascii
+import functools
 import hashlib
 import hmac
 import re
@@ -51,12 +52,7 @@ def signature(keys: Sequence[bytes | PrivateKey], id_: str, timestamp_s: int, bo
     exact bytes that are sent.
     """
     signed = f"{id_}.{timestamp_s}.".encode() + body
-    return " ".join(
-        [
-            "v1," + _base64(hmac.digest(k, signed, "sha256")) if isinstance(k, bytes) else _asymmetric(k, signed)
-            for k in keys
-        ]
-    )
+    return " ".join([_symmetric(k, signed) if isinstance(k, bytes) else _asymmetric(k, signed) for k in keys])
 
 
 def hmac_headers(each: Signature, id_: str, timestamp_s: int, body: bytes) -> Iterator[tuple[str, str]]:
@@ -97,6 +93,18 @@ def _private_key(encoded: str, endpoint_id: str) -> PrivateKey:
             f"keys that start with {_ED25519} need an extra: pip install 'outbox-relay[ed25519]'"
         ) from None
     return PrivateKey(crypto_sign_seed_keypair(seed)[1], endpoint_id)
+
+
+def _symmetric(key: bytes, signed: bytes) -> str:
+    mac = _keyed(key).copy()
+    mac.update(signed)
+    return "v1," + _base64(mac.digest())
+
+
+@functools.lru_cache(maxsize=1024)
+def _keyed(key: bytes) -> hmac.HMAC:
+    """Return an HMAC to be copied. For a new one, OpenSSL looks up the algorithm and hashes the key again."""
+    return hmac.new(key, digestmod="sha256")
 
 
 def _asymmetric(key: PrivateKey, signed: bytes) -> str:

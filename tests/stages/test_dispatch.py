@@ -183,6 +183,20 @@ async def test_waiting_retries_delay_only_the_next_claim_of_retries(
         assert bool(harness.woken) == woken_later
 
 
+async def test_a_claim_is_asked_for_once_until_it_reads_the_capacity() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1), job(2), job(3)])
+        dispatcher.report_backlog("shop", more=True, retries=False, limit=None)
+        await harness.end(job(1))
+        await harness.end(job(2))
+        assert harness.woken == ["shop"]
+        dispatcher.capacity("shop")
+        await harness.end(job(3))
+        assert harness.woken == ["shop", "shop"]
+
+
 async def test_a_retry_cut_off_frees_a_slot_for_retries() -> None:
     harness = Harness()
     async with asyncio.TaskGroup() as group:
