@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from relay.demo.sandbox import Sandbox
-from tests.bench import deliveries, hot, idle, rest, trickle
+from tests.bench import deliveries, hot, idle, race, rest, trickle
 from tests.bench.measure import Bench
 from tests.bench.running import running
 from tests.bench.sides import PEERS, RELAY, Side
@@ -18,7 +18,7 @@ Columns = dict[str, Mapping[str, float]]
 
 @dataclass(frozen=True)
 class Amounts:
-    """How much of each is measured."""
+    """How much of each is measured. With `race`, the relay and the fastest peer also run by turns."""
 
     jobs: int
     pairs: int
@@ -27,10 +27,11 @@ class Amounts:
     trickle_s: float
     rest_s: float
     hot_s: float
+    race: bool
 
 
-QUICK = Amounts(jobs=3_000, pairs=3, rounds=1, probes=40, trickle_s=5, rest_s=60, hot_s=2)
-FULL = Amounts(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_s=60, hot_s=10)
+QUICK = Amounts(jobs=3_000, pairs=3, rounds=1, probes=40, trickle_s=5, rest_s=60, hot_s=2, race=False)
+FULL = Amounts(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_s=60, hot_s=10, race=True)
 
 
 def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) -> dict[str, Any]:
@@ -42,12 +43,16 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
     entities = [asyncio.run(_hot(sandbox, postgres, side, amounts.hot_s)) for side in hot.SIDES]
     hot.table(entities)
     columns |= deliveries.columns(found) | {"hot_per_s": {each.side: round(each.per_s, 1) for each in entities}}
-    return {
+    report = {
         **deliveries.ratios(found),
         **quiet,
         "hot_per_s": columns["hot_per_s"],
         "vs_best_peer": _vs_best_peer(columns),
     }
+    if amounts.race:
+        fastest = max(PEERS, key=lambda peer: columns["jobs_per_s"][peer.system])
+        report["jobs_per_s_by_turns"] = {fastest.system: round(race.race(bench, fastest), 2)}
+    return report
 
 
 def _quiet(sandbox: Sandbox, postgres: Postgres, amounts: Amounts) -> tuple[dict[str, Any], Columns]:

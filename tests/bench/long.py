@@ -1,5 +1,7 @@
 """The tables of the long form, each printed as soon as it is measured."""
 
+from dataclasses import replace
+
 from relay.demo.sandbox import Sandbox
 from tests.bench import insert, load, many, replicas, size, workers
 from tests.bench.compared import QUICK, compare
@@ -79,7 +81,7 @@ def alone(jobs: int, seconds: float) -> None:
 
 
 def older() -> dict[str, object]:
-    """The relay beside its peers on an older PostgreSQL, with the amounts of the short form."""
+    """The relay beside its peers on an older PostgreSQL, with the amounts of the short form and the race."""
     print(f"\n\nPostgreSQL {OLDER}")
     with Sandbox() as sandbox, watched(sandbox, major=OLDER) as postgres, receiver(0) as url:
-        return {f"postgresql_{OLDER}": compare(sandbox, postgres, url, QUICK)}
+        return {f"postgresql_{OLDER}": compare(sandbox, postgres, url, replace(QUICK, race=True))}
