@@ -122,6 +122,8 @@ class Claimer:
         totals = {name: each.total for name, each in schedules.items() if each.total is not None}
         shares = {name: share(self._dispatcher, name, destinations=len(capacities)) for name in capacities}
         slow = now_s < self._slowness.until_s
+        for schedule in schedules.values():
+            schedule.search.begin(now_s)
         ranges = [
             each
             for name, schedule in schedules.items()

@@ -24,6 +24,9 @@ _RETRY_TURNS = 3
 # scout finds jobs that commit later still.
 _OVERLAP, _LONG_OVERLAP = timedelta(seconds=0.1), timedelta(seconds=2)
 _LONG_OVERLAP_TURNS = 7
+# Only claims that follow each other this closely start at the scout's row. Rarer ones would save little, and a job that
+# they miss would wait long for the next.
+_FREQUENT_S = 0.1
 
 
 class _RangeKey(NamedTuple):
@@ -36,11 +39,12 @@ class _RangeKey(NamedTuple):
 class Search:
     """Says where the next claim searches, and records how far claims have come."""
 
-    __slots__ = ("_backlog", "_continue_after", "_first_due", "_read_up_to", "_turn", "_width")
+    __slots__ = ("_backlog", "_began_s", "_continue_after", "_first_due", "_read_up_to", "_turn", "_width")
 
     def __init__(self) -> None:
         self._width = 0
         self._turn = 0
+        self._began_s = 0.0
         # While a search goes on over several claims: the last row read in each range that has more.
         self._continue_after: dict[_RangeKey, Cursor] = {}
         # The `run_at` of the last row that the latest claim read.
@@ -50,6 +54,12 @@ class Search:
         # The ranges that have more rows than claims can take, and where to start: at the first due row once the scout
         # has found it. Before that row, every job since the last vacuum has left a dead entry.
         self._backlog: dict[_RangeKey, Cursor] = {}
+
+    def begin(self, now_s: float) -> None:
+        """Records that a claim begins, in seconds on the monotonic clock."""
+        if now_s - self._began_s > _FREQUENT_S:
+            self._backlog = {}
+        self._began_s = now_s
 
     def ranges(
         self, name: str, capacity: Capacity, payload_bytes: int, *, slow: bool, rested: bool = False

@@ -459,10 +459,21 @@ async def test_a_late_commit_is_found_when_a_backlog_ends(harness: Harness, conn
     await commit_late(connection)
     harness.free = 8
     harness.claimer._slowness.until_s = 0.0
-    assert sorted(each.id for each in await harness.claim()) == [9, 10]
+    await harness.claim()
     harness.claimer._slowness.until_s = 0.0
     await harness.claimer.step()
-    assert harness.jobs[-1].id == 11
+    assert len(harness.jobs) == 11
+
+
+async def test_rare_claims_from_a_backlog_take_a_late_commit_first(harness: Harness, connection: Connection) -> None:
+    await insert(connection, 10)
+    await harness.claim()
+    await harness.scout()
+    await commit_late(connection)
+    harness.free = 1
+    harness.claimer._slowness.until_s = 0.0
+    harness.claimer._schedules["shop"].search._began_s -= 1.0
+    assert [each.id for each in await harness.claim()] == [11]
 
 
 async def claim_slowly(harness: Harness, database: str) -> list[Job]:

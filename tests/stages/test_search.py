@@ -119,6 +119,15 @@ def test_claims_from_a_backlog_start_at_the_scouts_row() -> None:
         assert not record(search, 8)
 
 
+def test_a_claim_after_a_pause_reads_a_backlog_from_its_start() -> None:
+    search = with_backlog()
+    starts = []
+    for now_s in (0.09, 0.18, 0.29):
+        search.begin(now_s)
+        starts.append(next_range(search, 1, slow=False).after)
+    assert starts == [Cursor(NOW, 3), Cursor(NOW, 3), START]
+
+
 def test_the_scout_moves_the_start_of_a_backlog_back() -> None:
     search = with_backlog()
     include(search, SHORTLY_BEFORE)
