@@ -1,7 +1,7 @@
 """`make image-test`: the image, built from the Dockerfile and run as a hardened platform would run it.
 
-Not part of the core suite: it needs root, buildah, podman, runc and mmdebstrap, a folder for temporary files that takes
-overlays, and a Python >= 3.11 outside /usr.
+Not part of the core suite: it needs root, buildah, podman, runc, mmdebstrap and iptables, a folder for temporary files
+that takes overlays, and a Python >= 3.11 outside /usr.
 """
 
 import asyncio

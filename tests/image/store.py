@@ -17,7 +17,7 @@ from typing import Any
 ROOT = Path(__file__).parents[2]
 BASE = "docker.io/library/python:3.13-slim"
 IMAGE = "localhost/outbox-relay:test"
-TOOLS = ("buildah", "podman", "runc", "mmdebstrap")
+TOOLS = ("buildah", "podman", "runc", "mmdebstrap", "iptables")
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
 # What the modules of Python's standard library are linked with, and the shell and programs of the Dockerfile.
 PACKAGES = (
