@@ -183,7 +183,7 @@ started AS (
               -- Producers may write trace context of any length, outside the byte limits. No valid value is longer.
               CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
               CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
-              extract(epoch FROM now() - coalesce(j.scheduled_at, j.created_at))::float8 AS waited_s
+              date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s
 ),
 durable AS MATERIALIZED (
     -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.

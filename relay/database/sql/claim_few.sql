@@ -70,7 +70,7 @@ started AS (
               -- As in claim.sql: no valid trace context is longer.
               CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
               CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
-              extract(epoch FROM now() - coalesce(j.scheduled_at, j.created_at))::float8 AS waited_s
+              date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s
 )
 SELECT s.*, n.due, CASE WHEN s.entity_key IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
   FROM (SELECT count(*)::integer AS due FROM due) n

@@ -53,5 +53,5 @@ RETURNING j.id, j.destination, j.topic, j.entity_key, j.idempotency_key,
           -- As in claim.sql: no valid trace context is longer.
           CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
           CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
-          extract(epoch FROM now() - coalesce(j.scheduled_at, j.created_at))::float8 AS waited_s,
+          date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,
           j.status = 'running' AS started
