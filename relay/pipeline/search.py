@@ -20,10 +20,10 @@ _PRIORITY_TURNS = 8
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
 # entries in front. The overlap is needed because `run_at` is the start of the producer's transaction, which may commit
-# after later ones. Each claim reads the entries of the overlap again, so only every seventh takes the long one. The
-# scout finds jobs that commit later still.
+# after later ones. Each claim reads the entries of the overlap again, so at most four claims a second take the long
+# one. The scout finds jobs that commit later still.
 _OVERLAP, _LONG_OVERLAP = timedelta(seconds=0.1), timedelta(seconds=2)
-_LONG_OVERLAP_TURNS = 7
+_LONG_OVERLAP_EVERY_S = 0.25
 # Only claims that follow each other this closely start at the scout's row. Rarer ones would save little, and a job that
 # they miss would wait long for the next.
 _FREQUENT_S = 0.1
@@ -39,12 +39,14 @@ class _RangeKey(NamedTuple):
 class Search:
     """Says where the next claim searches, and records how far claims have come."""
 
-    __slots__ = ("_backlog", "_began_s", "_continue_after", "_first_due", "_read_up_to", "_turn", "_width")
+    __slots__ = ("_backlog", "_began_s", "_continue_after", "_first_due", "_long_s", "_read_up_to", "_turn", "_width")
 
     def __init__(self) -> None:
         self._width = 0
         self._turn = 0
         self._began_s = 0.0
+        # When the last claim with the long overlap began.
+        self._long_s = 0.0
         # While a search goes on over several claims: the last row read in each range that has more.
         self._continue_after: dict[_RangeKey, Cursor] = {}
         # The `run_at` of the last row that the latest claim read.
@@ -69,7 +71,9 @@ class Search:
         `rested` says that no claim was planned until a NOTIFY arrived. Such claims are rare and take the long overlap.
         """
         self._turn += 1
-        overlap = _LONG_OVERLAP if rested or not self._turn % _LONG_OVERLAP_TURNS else _OVERLAP
+        overlap = _OVERLAP
+        if rested or self._began_s - self._long_s >= _LONG_OVERLAP_EVERY_S:
+            overlap, self._long_s = _LONG_OVERLAP, self._began_s
         ranges = []
         for key in _range_keys(self._turn):
             width = self._rows(capacity, retries=key.retries)

@@ -11,6 +11,7 @@ from relay.rules.times import EARLIEST
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CAPACITY = Capacity(8, 4)
 SHORTLY_BEFORE = Cursor(NOW - timedelta(seconds=0.1))
+LONG_BEFORE = Cursor(NOW - timedelta(seconds=2))
 
 
 def next_range(search: Search, priority: int, *, slow: bool = True) -> Range:
@@ -48,11 +49,22 @@ def test_slow_claims_start_shortly_before_the_last_row_read() -> None:
     assert next_range(search, 2).after == next_range(search, 1, slow=False).after == START
 
 
-def test_every_seventh_slow_claim_starts_2_s_before_that_row() -> None:
-    search = Search()
+def slow_starts(*, claims: int, every_s: float) -> list[Cursor]:
+    """Where slow claims start that follow each other at this interval."""
+    search, starts = Search(), []
     record(search, 8)
-    longer = Cursor(NOW - timedelta(seconds=2))
-    assert [next_range(search, 1).after for _ in range(14)] == [*[SHORTLY_BEFORE] * 6, longer] * 2
+    for number in range(1, claims + 1):
+        search.begin(number * every_s)
+        starts.append(next_range(search, 1).after)
+    return starts
+
+
+def test_four_slow_claims_a_second_start_2_s_before_that_row() -> None:
+    assert slow_starts(claims=64, every_s=1 / 64) == [*[SHORTLY_BEFORE] * 15, LONG_BEFORE] * 4
+
+
+def test_rare_slow_claims_all_start_2_s_before_that_row() -> None:
+    assert slow_starts(claims=3, every_s=1.0) == [LONG_BEFORE] * 3
 
 
 def test_a_search_with_more_rows_continues_twice_as_wide() -> None:
