@@ -32,10 +32,11 @@ class Arrival(NamedTuple):
 
 @dataclass(frozen=True)
 class Cost:
-    """CPU seconds of the side's process and of PostgreSQL without the INSERTs, and what the side used there."""
+    """CPU seconds of the side's process, of PostgreSQL without the INSERTs and for them, and what the side used."""
 
     client_s: float
     postgres_s: float
+    inserting_s: float
     used: Used
 
 
@@ -65,7 +66,7 @@ class Running:
             total = meter.spent()
             inserting_s = sum(map(cpu.process_s, producers)) - inserted_s
             used = self.stage.used(self.connection).since(before)
-            return Cost(total.client_s, total.postgres_s - inserting_s, used)
+            return Cost(total.client_s, total.postgres_s - inserting_s, inserting_s, used)
 
         return spent
 

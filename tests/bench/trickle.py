@@ -18,11 +18,12 @@ _WARM_UP_S = 1.0
 
 @dataclass(frozen=True)
 class Trickle:
-    """CPU time of the client and of PostgreSQL, statements, and the claims among them, per job."""
+    """Per job: CPU time of the client, of PostgreSQL and of the INSERT there, statements, and the claims among them."""
 
     side: str
     client_cpu_ms: float
     pg_cpu_ms: float
+    insert_cpu_ms: float
     statements: float
     claims: float
 
@@ -37,7 +38,7 @@ async def trickle(side: Running, seconds: float) -> Trickle:
     assert cost.used.claims, f"no statement of {side.stage.side.name} matches {side.stage.side.claim}"
     return Trickle(
         side.stage.side.system, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs,
-        cost.used.statements / jobs, cost.used.claims / jobs,
+        1000 * cost.inserting_s / jobs, cost.used.statements / jobs, cost.used.claims / jobs,
     )  # fmt: skip
 
 
@@ -66,10 +67,10 @@ async def _drip(side: Running, seconds: float) -> int:
 def table(found: Sequence[Trickle]) -> None:
     """Prints a row for each side."""
     print(f"\n{RATE_PER_S} jobs per second, for each job:")
-    print(f"{'':24}{'client ms':>11}{'PG ms':>8}{'statements':>12}{'claims':>8}")
+    print(f"{'':24}{'client ms':>11}{'PG ms':>8}{'INSERT ms':>11}{'statements':>12}{'claims':>8}")
     for each in found:
-        print(f"{each.side:24}{each.client_cpu_ms:11.1f}{each.pg_cpu_ms:8.1f}{each.statements:12.1f}{each.claims:8.1f}",
-              flush=True)  # fmt: skip
+        print(f"{each.side:24}{each.client_cpu_ms:11.2f}{each.pg_cpu_ms:8.2f}{each.insert_cpu_ms:11.2f}"
+              f"{each.statements:12.1f}{each.claims:8.1f}", flush=True)  # fmt: skip
 
 
 if __name__ == "__main__":
