@@ -14,6 +14,8 @@ from tests.harness.postgres import Postgres
 
 IN_FLIGHT = (64, 256, 1024)
 ANSWER_S = 0.1
+# Requests for each slot of the bare loop: enough that its start and its end hardly count.
+BARE_ROUNDS = 150
 OLDER = "15"
 
 
@@ -35,12 +37,18 @@ def under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> None:
 
 
 def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
-    """Receivers that take 100 ms, at several numbers in flight."""
-    print(f"\nreceivers that take 100 ms:\n{'in flight':>10}{'jobs/s':>8}{'of ideal':>10}{'of a core':>11}")
-    found = [steady(sandbox, postgres, RELAY, in_flight, ANSWER_S, seconds) for in_flight in IN_FLIGHT]
-    for each in found:
-        print(f"{each.in_flight:10}{each.per_s:8.0f}{each.of_ideal:10.2f}{each.client_core:11.2f}", flush=True)
-    return {"of_ideal_with_100_ms": {each.in_flight: round(each.of_ideal, 3) for each in found}}
+    """Receivers that take 100 ms, at several numbers in flight, beside the ideal and the bare aiohttp loop."""
+    print("\nreceivers that take 100 ms:")
+    print(f"{'in flight':>10}{'jobs/s':>8}{'of ideal':>10}{'of bare':>9}{'of a core':>11}")
+    of_ideal, of_bare = {}, {}
+    for slots in IN_FLIGHT:
+        ours = steady(sandbox, postgres, RELAY, slots, ANSWER_S, seconds)
+        with receiver(1000 * ANSWER_S) as url:
+            bare = Bench(sandbox, postgres, url).bare("aiohttp", BARE_ROUNDS * slots, 500, slots)
+        of_ideal[slots], of_bare[slots] = round(ours.of_ideal, 3), round(ours.per_s * bare.wall_s / bare.jobs, 3)
+        print(f"{slots:10}{ours.per_s:8.0f}{ours.of_ideal:10.2f}{of_bare[slots]:9.2f}{ours.client_core:11.2f}",
+              flush=True)  # fmt: skip
+    return {"of_ideal_with_100_ms": of_ideal, "of_bare_with_100_ms": of_bare}
 
 
 def memory(sandbox: Sandbox, postgres: Postgres) -> None:

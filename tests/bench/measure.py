@@ -11,12 +11,11 @@ import sys
 import time
 from dataclasses import dataclass
 
-import httpx
 import psycopg
 
 from relay.demo.sandbox import Sandbox
 from tests.bench import cpu
-from tests.bench.rig import ENVIRONMENT, ROOT
+from tests.bench.rig import ENVIRONMENT, ROOT, arrived
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import Stage
 from tests.harness.postgres import Postgres
@@ -24,8 +23,6 @@ from tests.harness.postgres import Postgres
 # An update or a delete leaves a dead version behind.
 _DEAD = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::bigint FROM pg_stat_user_tables"
 _CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
-# A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
-_CLIENT = httpx.Client(trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
 
 
 @dataclass(frozen=True)
@@ -62,9 +59,9 @@ class Bench:
         self._postgres = postgres
         self._url = url
 
-    def bare(self, client: str, jobs: int, payload_bytes: int) -> Figures:
+    def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> Figures:
         """A loop that posts and has no database."""
-        arguments = map(str, (self._url, jobs, SLOTS, payload_bytes))
+        arguments = map(str, (self._url, jobs, slots, payload_bytes))
         process = subprocess.Popen(
             [sys.executable, "-m", "tests.bench.bare", client, *arguments],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=ENVIRONMENT, cwd=ROOT,
@@ -72,14 +69,14 @@ class Bench:
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
-        self._arrived()
+        arrived(self._url, forget=True)
         before_s, started_s = cpu.process_s(process.pid), time.monotonic()
         process.stdin.write("go\n")
         process.stdin.flush()
         assert process.stdout.readline() == "done\n"
         figures = Figures(f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_s(process.pid) - before_s)
         process.communicate()
-        assert self._arrived() == (jobs, jobs)
+        assert arrived(self._url, forget=True) == (jobs, jobs)
         return figures
 
     def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
@@ -88,7 +85,7 @@ class Bench:
         with stage.connect() as connection:
             with stage.running(self._url) as process:
                 process.send_signal(signal.SIGSTOP)
-                self._arrived()
+                arrived(self._url, forget=True)
                 stage.insert(jobs, payload_bytes)
                 connection.execute("ANALYZE")
                 if checkpoint:
@@ -112,14 +109,10 @@ class Bench:
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
         """Waits for the receiver, not for the database, which would count as the side's; requests and keys."""
-        while (counts := self._arrived(path="count"))[1] < jobs:
+        while (counts := arrived(self._url))[1] < jobs:
             assert process.poll() is None, f"{side.name} ended early"
             time.sleep(0.05)
         return counts
-
-    def _arrived(self, path: str = "") -> tuple[int, int]:
-        counts: dict[str, int] = _CLIENT.get(self._url + path).json()
-        return counts["requests"], counts["keys"]
 
 
 def _row(connection: psycopg.Connection, query: str) -> tuple[int, ...]:

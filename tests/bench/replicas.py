@@ -6,12 +6,11 @@ import time
 from collections import Counter
 from dataclasses import dataclass
 
-import httpx
 import psycopg
 
 from relay.demo.sandbox import Sandbox
 from tests.bench import cpu
-from tests.bench.rig import receiver
+from tests.bench.rig import arrived, receiver
 from tests.bench.sides import RELAY
 from tests.bench.stage import Stage
 from tests.harness.postgres import Postgres
@@ -49,7 +48,7 @@ def scaled(sandbox: Sandbox, postgres: Postgres, replicas: int, jobs: int) -> Sc
             process.send_signal(signal.SIGSTOP)
         stage.insert(jobs, 500)
         connection.execute("ANALYZE")
-        httpx.get(url, trust_env=False)
+        arrived(url, forget=True)
         meter = cpu.Meter(postgres, processes)
         for process in processes:
             process.send_signal(signal.SIGCONT)
@@ -62,7 +61,7 @@ def scaled(sandbox: Sandbox, postgres: Postgres, replicas: int, jobs: int) -> Sc
 def _sample(connection: psycopg.Connection, url: str, jobs: int) -> Counter[str]:
     """What sessions wait for, until everything has arrived."""
     waits: Counter[str] = Counter()
-    while httpx.get(url + "count", trust_env=False).json()["keys"] < jobs:
+    while arrived(url)[1] < jobs:
         waits.update(row[0] for row in connection.execute(_WAITS))
         time.sleep(_SAMPLE_S)
     return waits

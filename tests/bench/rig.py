@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
+import httpx
 import psycopg
 
 from relay.database.migrate import migrate
@@ -26,6 +27,14 @@ ENVIRONMENT = {
 }
 _REPLICAS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %'"
 _LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
+# A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
+_CLIENT = httpx.Client(trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
+
+
+def arrived(url: str, *, forget: bool = False) -> tuple[int, int]:
+    """How many requests, and how many different jobs, a `receiver` has counted. With `forget` it starts again at 0."""
+    counts: dict[str, int] = _CLIENT.get(url if forget else url + "count").json()
+    return counts["requests"], counts["keys"]
 
 
 @contextmanager

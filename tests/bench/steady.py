@@ -4,18 +4,16 @@ import signal
 import time
 from dataclasses import dataclass
 
-import httpx
-
 from relay.demo.sandbox import Sandbox
 from tests.bench import cpu
-from tests.bench.rig import receiver
+from tests.bench.rig import arrived, receiver
 from tests.bench.sides import Side
 from tests.bench.stage import Stage
 from tests.harness.postgres import Postgres
 
 _SETTLES_S = 1.0
 # No side here does more.
-_MOST_PER_S = 8_000
+_MOST_PER_S = 15_000
 
 
 @dataclass(frozen=True)
@@ -50,13 +48,9 @@ def steady(sandbox: Sandbox, postgres: Postgres, side: Side, in_flight: int, del
         connection.execute("ANALYZE")
         process.send_signal(signal.SIGCONT)
         time.sleep(_SETTLES_S)
-        before, meter = _arrived(url), cpu.Meter(postgres, [process])
+        before, meter = arrived(url)[0], cpu.Meter(postgres, [process])
         time.sleep(seconds)
-        arrived, spent = _arrived(url) - before, meter.spent()
+        jobs, spent = arrived(url)[0] - before, meter.spent()
         connection.execute(f"TRUNCATE {side.table}".encode())  # it is not to deliver the rest before it ends
-    per_s, client_core, postgres_core = (each / spent.wall_s for each in (arrived, spent.client_s, spent.postgres_s))
+    per_s, client_core, postgres_core = (each / spent.wall_s for each in (jobs, spent.client_s, spent.postgres_s))
     return Steady(side.name, in_flight, delay_s, per_s, client_core, postgres_core)
-
-
-def _arrived(url: str) -> int:
-    return int(httpx.get(url + "count", trust_env=False).json()["requests"])
