@@ -16,12 +16,11 @@ import sys
 import time
 from collections.abc import Mapping
 
-import httpx
 import psycopg
 
 from relay.demo.sandbox import Sandbox
 from tests.bench import cpu
-from tests.bench.rig import ENVIRONMENT, NAME, ROOT, Rig
+from tests.bench.rig import ENVIRONMENT, NAME, ROOT, Rig, arrived
 from tests.harness.postgres import Postgres
 
 SHARES = {"off": 1.0, "1 %": 0.01, "100 %": 1.0}
@@ -66,7 +65,7 @@ def deliveries_per_cpu_s(
         time.sleep(0.05)
     # What comes first opens connections, and the first batch that is full imports what exports it.
     _deliver(connection, replica, WARM_UP, share=1.0)
-    while side != "off" and not httpx.get(collector, trust_env=False).json()["requests"]:
+    while side != "off" and not arrived(collector, forget=True)[0]:
         time.sleep(0.05)
     before_s = cpu.process_s(replica.pid)
     _deliver(connection, replica, jobs, share=SHARES[side])
