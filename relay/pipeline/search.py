@@ -20,8 +20,8 @@ _PRIORITY_TURNS = 8
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
 # entries in front. The overlap is needed because `run_at` is the start of the producer's transaction, which may commit
-# after later ones. Each claim reads the entries of the overlap again, so at most four claims a second take the long
-# one. The scout finds jobs that commit later still.
+# after later ones. Each claim reads the entries of the overlap again, so frequent claims take the long one only four
+# times a second. The scout finds jobs that commit later still.
 _OVERLAP, _LONG_OVERLAP = timedelta(seconds=0.1), timedelta(seconds=2)
 _LONG_OVERLAP_EVERY_S = 0.25
 # Only claims that follow each other this closely start at the scout's row. Rarer ones would save little, and a job that

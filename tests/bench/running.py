@@ -32,7 +32,10 @@ class Arrival(NamedTuple):
 
 @dataclass(frozen=True)
 class Cost:
-    """CPU seconds of the side's process, of PostgreSQL without the INSERTs and for them, and what the side used."""
+    """CPU seconds of the side's process and of PostgreSQL, and what the side used there.
+
+    `postgres_s` leaves out the producer's INSERTs, which took `inserting_s`.
+    """
 
     client_s: float
     postgres_s: float

@@ -18,7 +18,10 @@ _WARM_UP_S = 1.0
 
 @dataclass(frozen=True)
 class Trickle:
-    """Per job: CPU time of the client, of PostgreSQL and of the INSERT there, statements, and the claims among them."""
+    """CPU time of the client and of PostgreSQL, statements, and the claims among them, per job.
+
+    `pg_cpu_ms` leaves out the producer's INSERT, which took `insert_cpu_ms`.
+    """
 
     side: str
     client_cpu_ms: float
