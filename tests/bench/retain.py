@@ -12,8 +12,8 @@ import platform
 import statistics
 import sys
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import closing
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 
 import psycopg
 
@@ -35,6 +35,7 @@ from tests.store.plan import Planner, buffers
 OPTIONS = {"autovacuum_naptime": "1s", "full_page_writes": "off", "max_wal_size": "4GB", "synchronous_commit": "off"}
 _SLOTS = 64
 _CHUNK = 500
+_VACUUMS_A_TURN = 4
 _BYTES = 490
 _PROBES = 15
 
@@ -199,7 +200,14 @@ def clean(rig: Rig, report: Report, old: int, jobs: int) -> None:
     report.note("cleaning_claim_ms_ratio", ratios[2])
 
 
-async def _turn(store: Store, connection: psycopg.Connection, jobs: int, *, keep_done: bool) -> None:
+@contextmanager
+def _without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
+    connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = off)")
+    yield
+    connection.execute("ALTER TABLE outbox.job RESET (autovacuum_enabled)")
+
+
+async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, keep_done: bool) -> None:
     """Inserts, delivers and deletes so many jobs."""
     asked = [Range("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
     for _ in range(jobs // _CHUNK):
@@ -212,15 +220,21 @@ async def _turn(store: Store, connection: psycopg.Connection, jobs: int, *, keep
 
 
 async def _turn_over(rig: Rig, live: int, turns: int, *, keep_done: bool) -> tuple[list[dict[str, int]], float]:
-    """Pages of the table and of its indexes after each turn, and bytes of write-ahead log a job."""
+    """Pages of the table and of its indexes after each turn, and bytes of write-ahead log a job.
+
+    Vacuum runs after a fixed number of jobs. Autovacuum follows the clock, so the sizes would depend on how many jobs
+    the machine finishes in a second. `make soak` watches the sizes under autovacuum.
+    """
     fill(rig, _OLD, _BYTES, live)
     sizes: list[dict[str, int]] = []
-    with rig.connect() as connection:
+    with rig.connect() as connection, _without_autovacuum(connection):
         log = rig.row(connection, "SELECT pg_current_wal_insert_lsn()")[0]
         async with Database(rig.dsn, name="turnover", pool_size=1) as database:
             store = Store(database, locked_by="turnover", lease_s=600.0, keep_done=keep_done)
             for _ in range(turns):
-                await _turn(store, connection, live, keep_done=keep_done)
+                for _ in range(_VACUUMS_A_TURN):
+                    await _replace(store, connection, live // _VACUUMS_A_TURN, keep_done=keep_done)
+                    connection.execute("VACUUM (ANALYZE) outbox.job")
                 sizes.append(dict(connection.execute(_SIZES.encode()).fetchall()))
         [wal] = rig.row(connection, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), %s)", log)
     return sizes, float(wal) / (turns * live)
