@@ -21,10 +21,9 @@ async def blockers_reported(
     *,
     pid: int,
     ours: Sequence[int],
-    lock: int,
 ) -> AsyncIterator[None]:
-    """Calls `tell` whenever sessions other than `ours` block the session `pid` or hold the advisory lock `lock`."""
-    watching = asyncio.create_task(_watch(tell, connect, {"pid": pid, "ours": list(ours), "lock": lock}))
+    """Calls `tell` whenever sessions other than `ours` block the session `pid` or hold the migration lock."""
+    watching = asyncio.create_task(_watch(tell, connect, {"pid": pid, "ours": list(ours)}))
     try:
         yield
     finally:

@@ -17,11 +17,6 @@ from relay.database.preflight import HIDDEN, Preflight, preflight, refuse_databa
 from relay.database.restore import adopt, record, restore_grants
 from relay.errors import DatabaseUnavailableError, SchemaError
 
-# "outbox" in ASCII, read as a number. Any constant works that no other application uses.
-_LOCK = 122550254464888
-# No parameter: a statement with parameters keeps its snapshot until the transaction ends, and CREATE INDEX CONCURRENTLY
-# waits for every snapshot.
-_TRY_LOCK = f"SELECT pg_catalog.pg_try_advisory_xact_lock({_LOCK})".encode()
 _LOCK_TIMEOUT_S = 3
 _CONNECT_TIMEOUT_S = 5
 _LOCK_TRIES = 20
@@ -74,11 +69,11 @@ async def migrate(
     connect = functools.partial(_connect, dsn)
     async with await connect() as guard, await connect() as worker:
         ours = (guard.info.backend_pid, worker.info.backend_pid)
-        async with blockers_reported(tell, connect, pid=ours[1], ours=ours, lock=_LOCK):
+        async with blockers_reported(tell, connect, pid=ours[1], ours=ours):
             while True:
                 # A new transaction for each try, since CREATE INDEX CONCURRENTLY waits for every older one.
                 async with guard.transaction():
-                    [(is_locked,)] = await (await guard.execute(_TRY_LOCK)).fetchall()
+                    [(is_locked,)] = await (await guard.execute(SQL["migration_lock"])).fetchall()
                     if is_locked:
                         return await _upgrade(worker, wanted, tell)
                 await asyncio.sleep(random.uniform(0.05, 0.15))

@@ -1,5 +1,5 @@
 -- The sessions that a migration waits for: those that hold a lock which the session `pid` waits for, and the one that
--- holds the migration lock `lock`, except `ours`. A prepared transaction has pid 0.
+-- holds the lock of migration_lock.sql, except `ours`. A prepared transaction has pid 0.
 --
 -- locks   none.
 -- order   pid.
@@ -11,7 +11,7 @@ SELECT DISTINCT b.pid, a.usename::text AS user, a.application_name, a.xact_start
           FROM pg_locks l
           JOIN pg_database d ON d.oid = l.database
          WHERE d.datname = current_database() AND l.locktype = 'advisory' AND l.granted AND l.objsubid = 1
-           AND l.classid::bigint << 32 | l.objid::bigint = %(lock)s) b
+           AND l.classid::bigint << 32 | l.objid::bigint = 122550254464888) b
   LEFT JOIN pg_stat_activity a ON a.pid = b.pid
  WHERE b.pid <> ALL (%(ours)s)
  ORDER BY b.pid
