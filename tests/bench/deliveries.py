@@ -82,7 +82,7 @@ def table(found: Deliveries, payload_bytes: int) -> None:
             vs_textbook = f"{textbook.postgres_ms / each.postgres_ms:13.1f}" if textbook else f"{'–':>13}"
             print(f"{each.postgres_ms:8.3f}{vs_textbook}"
                   f"{each.statements / each.jobs:12.2f}{each.buffers / each.jobs:7.0f}{each.wal_bytes / each.jobs:7.0f}"
-                  f"{each.dead / each.jobs:6.2f}{each.duplicates:7}", end="")  # fmt: skip
+                  f"{each.dead_per_job:6.2f}{each.duplicates:7}", end="")  # fmt: skip
         print(flush=True)
     print(f"{RELAY.name}: bare/it is the median of {', '.join(f'{ratio:.2f}' for ratio in found.vs_bare)}, each beside "
           "the bare loop just before it and just after it", flush=True)  # fmt: skip
@@ -108,7 +108,7 @@ def ratios(found: Deliveries) -> dict[str, object]:
         },
         "statements_per_job": round(relay.statements / relay.jobs, 3),
         "buffers_per_job": round(relay.buffers / relay.jobs, 1),
-        "dead_tuples_per_job": round(relay.dead / relay.jobs, 2),
+        "dead_tuples_per_job": round(relay.dead_per_job, 2),
         "duplicates": sum(each.duplicates for each in by_side.values()),
     }
 

@@ -17,7 +17,7 @@ from relay.demo.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import ENVIRONMENT, ROOT, arrived
 from tests.bench.sides import SLOTS, Side
-from tests.bench.stage import Stage
+from tests.bench.stage import WARM_UP, Stage
 from tests.harness.postgres import Postgres
 
 # An update or a delete leaves a dead version behind.
@@ -37,7 +37,7 @@ class Figures:
     statements: int = 0
     buffers: int = 0
     wal_bytes: int = 0
-    dead: int = 0
+    dead_per_job: float = 0.0
     duplicates: int = 0
 
     @property
@@ -83,6 +83,9 @@ class Bench:
         """Delivers `jobs`, with a checkpoint between insert and delivery where asked: pages are logged whole then."""
         stage = Stage(self._sandbox, self._postgres, side)
         with stage.connect() as connection:
+            # A session reports its dead rows up to 10 s late. So they are counted while the side has no session, and
+            # include those of the warm-up.
+            dead_before = _dead_rows(connection)
             with stage.running(self._url) as process:
                 process.send_signal(signal.SIGSTOP)
                 arrived(self._url, forget=True)
@@ -90,7 +93,6 @@ class Bench:
                 connection.execute("ANALYZE")
                 if checkpoint:
                     connection.execute("CHECKPOINT")
-                [dead] = _row(connection, _DEAD)
                 before = stage.used(connection)
                 meter = cpu.Meter(self._postgres, [process])
                 process.send_signal(signal.SIGCONT)
@@ -98,13 +100,10 @@ class Bench:
                 stage.drained(connection, process)
                 spent = meter.spent()
                 used = stage.used(connection).since(before)
-            # Sessions tell what they changed by the time they end.
-            while _row(connection, _CLIENTS) != (0,):
-                time.sleep(0.02)
-            [left_dead] = _row(connection, _DEAD)
+            dead = _dead_rows(connection) - dead_before
         return Figures(
             side.name, jobs, spent.wall_s, spent.client_s, spent.postgres_s, used.statements, used.buffers,
-            used.wal_bytes, left_dead - dead, requests - keys,
+            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys,
         )  # fmt: skip
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
@@ -113,6 +112,13 @@ class Bench:
             assert process.poll() is None, f"{side.name} ended early"
             time.sleep(0.05)
         return counts
+
+
+def _dead_rows(connection: psycopg.Connection) -> int:
+    """Waits until all other sessions have ended; returns the row versions that they have left behind."""
+    while _row(connection, _CLIENTS) != (0,):
+        time.sleep(0.02)
+    return _row(connection, _DEAD)[0]
 
 
 def _row(connection: psycopg.Connection, query: str) -> tuple[int, ...]:

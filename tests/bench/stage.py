@@ -38,6 +38,7 @@ SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.
  WHERE s.dbid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
    AND s.userid = 'postgres'::regrole AND s.query NOT LIKE 'SELECT %% FROM ONLY %%'
 """
+WARM_UP = 4  # jobs for each slot
 _JOBS_AT_ONCE, _BYTES_AT_ONCE = 1_000, 16 << 20
 
 
@@ -114,7 +115,7 @@ class Stage:
         return Used(*row)
 
     @contextmanager
-    def running(self, url: str, slots: int = SLOTS, *, warm_up: int = 4) -> Iterator[subprocess.Popen[bytes]]:
+    def running(self, url: str, slots: int = SLOTS, *, warm_up: int = WARM_UP) -> Iterator[subprocess.Popen[bytes]]:
         """The side's process, once it has delivered `warm_up` times its slots, and has nothing to do."""
         self.insert(warm_up * slots, 500)
         argv = [*self.side.program(), "run", self.dsn, url, str(slots)]
