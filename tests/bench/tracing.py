@@ -60,18 +60,21 @@ def deliveries_per_cpu_s(
     environment = variables(side, collector)
     subprocess.run([*argv, "sync"], env=environment, cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
     replica = subprocess.Popen([*argv, "run"], env=environment, cwd=ROOT, stdout=sys.stderr)
-    while connection.execute(_STARTED).fetchone() == (0,):
-        assert replica.poll() is None, "the replica did not start"
-        time.sleep(0.05)
-    # What comes first opens connections, and the first batch that is full imports what exports it.
-    _deliver(connection, replica, WARM_UP, share=1.0)
-    while side != "off" and not arrived(collector, forget=True)[0]:
-        time.sleep(0.05)
-    before_s = cpu.process_s(replica.pid)
-    _deliver(connection, replica, jobs, share=SHARES[side])
-    replica.terminate()
-    _, status, usage = os.wait4(replica.pid, 0)
-    replica.returncode = os.waitstatus_to_exitcode(status)
+    try:
+        while connection.execute(_STARTED).fetchone() == (0,):
+            assert replica.poll() is None, "the replica did not start"
+            time.sleep(0.05)
+        # What comes first opens connections, and the first batch that is full imports what exports it.
+        _deliver(connection, replica, WARM_UP, share=1.0)
+        while side != "off" and not arrived(collector, forget=True)[0]:
+            time.sleep(0.05)
+        before_s = cpu.process_s(replica.pid)
+        _deliver(connection, replica, jobs, share=SHARES[side])
+        replica.terminate()
+        _, status, usage = os.wait4(replica.pid, 0)
+        replica.returncode = os.waitstatus_to_exitcode(status)
+    finally:
+        replica.kill()  # does nothing once it has ended
     assert replica.returncode == 0, f"the replica failed with tracing {side}"
     return jobs / (usage.ru_utime + usage.ru_stime - before_s)
 
