@@ -12,8 +12,8 @@ import platform
 import statistics
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Mapping, Sequence
+from contextlib import closing
 
 import psycopg
 
@@ -28,6 +28,7 @@ from relay.operator.dead_letters import BEHIND_CAP
 from relay.operator.status import COUNTED, COUNTED_OF_EACH, LANES_SHOWN, LANES_WALKED, share
 from tests.bench.rig import Rig
 from tests.harness.postgres import Postgres
+from tests.store.backlog import freeze
 from tests.store.plan import Planner, buffers
 
 # Vacuum's pauses shrink with the table, or a short run would end before the first one. Without images of whole pages
@@ -200,13 +201,6 @@ def clean(rig: Rig, report: Report, old: int, jobs: int) -> None:
     report.note("cleaning_claim_ms_ratio", ratios[2])
 
 
-@contextmanager
-def _without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
-    connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = off)")
-    yield
-    connection.execute("ALTER TABLE outbox.job RESET (autovacuum_enabled)")
-
-
 async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, keep_done: bool) -> None:
     """Inserts, delivers and deletes so many jobs."""
     asked = [Range("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
@@ -227,7 +221,8 @@ async def _turn_over(rig: Rig, live: int, turns: int, *, keep_done: bool) -> tup
     """
     fill(rig, _OLD, _BYTES, live)
     sizes: list[dict[str, int]] = []
-    with rig.connect() as connection, _without_autovacuum(connection):
+    with rig.connect() as connection:
+        freeze(connection)
         log = rig.row(connection, "SELECT pg_current_wal_insert_lsn()")[0]
         async with Database(rig.dsn, name="turnover", pool_size=1) as database:
             store = Store(database, locked_by="turnover", lease_s=600.0, keep_done=keep_done)
@@ -267,8 +262,9 @@ def main() -> int:
     quick, report = arguments.quick, Report()
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}")
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
+        # The turnovers switch autovacuum off, so they have a database of their own.
+        turn_over(Rig(sandbox, postgres, "turnover"), report, 10_000 if quick else 50_000, 5 if quick else 20)
         rig = Rig(sandbox, postgres)
-        turn_over(rig, report, 10_000 if quick else 50_000, 5 if quick else 20)
         clean(rig, report, 30_000 if quick else 400_000, 300 if quick else 1_000)
         for destinations in (10, 100):
             looks(rig, report, 200_000 if quick else 2_000_000, destinations)
