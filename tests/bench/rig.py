@@ -84,7 +84,11 @@ class Rig:
 
     @contextmanager
     def replica(
-        self, destinations: Mapping[str, Mapping[str, object]], **settings: object
+        self,
+        destinations: Mapping[str, Mapping[str, object]],
+        environment: Mapping[str, str] = ENVIRONMENT,
+        /,
+        **settings: object,
     ) -> Iterator[subprocess.Popen[bytes]]:
         """One replica with these destinations, signed, and these groups of settings."""
         config = self._sandbox.path / "lanes.yaml"
@@ -100,9 +104,9 @@ class Rig:
             )
         )
         argv = [sys.executable, "-m", "relay", "-c", str(config)]
-        subprocess.run([*argv, "sync"], env=ENVIRONMENT, cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
+        subprocess.run([*argv, "sync"], env=environment, cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
         # Its log is not to stand among the figures.
-        replica = subprocess.Popen([*argv, "run"], env=ENVIRONMENT, cwd=ROOT, stdout=sys.stderr)
+        replica = subprocess.Popen([*argv, "run"], env=environment, cwd=ROOT, stdout=sys.stderr)
         try:
             with self.connect() as connection:
                 while connection.execute(_REPLICAS).fetchone() == (0,):

@@ -9,10 +9,9 @@ replica's process, its exporter included, until it has ended and exported everyt
 
 import argparse
 import json
-import os
+import resource
 import statistics
 import subprocess
-import sys
 import time
 from collections.abc import Mapping
 
@@ -20,13 +19,12 @@ import psycopg
 
 from relay.demo.sandbox import Sandbox
 from tests.bench import cpu
-from tests.bench.rig import ENVIRONMENT, NAME, ROOT, Rig, arrived
+from tests.bench.rig import ENVIRONMENT, NAME, Rig, arrived
 from tests.harness.postgres import Postgres
 
 SHARES = {"off": 1.0, "1 %": 0.01, "100 %": 1.0}
 SLOTS = 64
 WARM_UP = 600  # more than the SDK's batch of 512 spans
-_STARTED = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %'"
 _LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, payload, traceparent)
@@ -52,31 +50,25 @@ def variables(side: str, collector: str) -> Mapping[str, str]:
 
 
 def deliveries_per_cpu_s(
-    rig: Rig, connection: psycopg.Connection, config: str, side: str, jobs: int, collector: str
+    rig: Rig, connection: psycopg.Connection, url: str, side: str, jobs: int, collector: str
 ) -> float:
-    """One replica delivers so many jobs."""
+    """One replica delivers so many jobs to `url`."""
     rig.empty(connection)
-    argv = [sys.executable, "-m", "relay", "-c", config]
-    environment = variables(side, collector)
-    subprocess.run([*argv, "sync"], env=environment, cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
-    replica = subprocess.Popen([*argv, "run"], env=environment, cwd=ROOT, stdout=sys.stderr)
-    try:
-        while connection.execute(_STARTED).fetchone() == (0,):
-            assert replica.poll() is None, "the replica did not start"
-            time.sleep(0.05)
+    destinations = {NAME: {"url": url, "max_in_flight": SLOTS}}
+    with rig.replica(destinations, variables(side, collector), log={"level": "warning"}) as replica:
         # What comes first opens connections, and the first batch that is full imports what exports it.
         _deliver(connection, replica, WARM_UP, share=1.0)
         while side != "off" and not arrived(collector, forget=True)[0]:
             time.sleep(0.05)
-        before_s = cpu.process_s(replica.pid)
+        before_s = _ended_children_s() + cpu.process_s(replica.pid)
         _deliver(connection, replica, jobs, share=SHARES[side])
-        replica.terminate()
-        _, status, usage = os.wait4(replica.pid, 0)
-        replica.returncode = os.waitstatus_to_exitcode(status)
-    finally:
-        replica.kill()  # does nothing once it has ended
-    assert replica.returncode == 0, f"the replica failed with tracing {side}"
-    return jobs / (usage.ru_utime + usage.ru_stime - before_s)
+    return jobs / (_ended_children_s() - before_s)
+
+
+def _ended_children_s() -> float:
+    """CPU seconds of all child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def _deliver(connection: psycopg.Connection, replica: subprocess.Popen[bytes], jobs: int, *, share: float) -> None:
@@ -86,14 +78,14 @@ def _deliver(connection: psycopg.Connection, replica: subprocess.Popen[bytes], j
         time.sleep(0.05)
 
 
-def rounds(rig: Rig, config: str, collector: str, *, number: int, jobs: int) -> dict[str, list[float]]:
+def rounds(rig: Rig, url: str, collector: str, *, number: int, jobs: int) -> dict[str, list[float]]:
     """Deliveries per CPU second of each side in each round; the sides begin in turn."""
     found: dict[str, list[float]] = {side: [] for side in SHARES}
     order = list(SHARES)
     with rig.connect() as connection:
         for _ in range(number):
             for side in order:
-                found[side].append(deliveries_per_cpu_s(rig, connection, config, side, jobs, collector))
+                found[side].append(deliveries_per_cpu_s(rig, connection, url, side, jobs, collector))
             order = [*order[1:], order[0]]
     return found
 
@@ -107,14 +99,7 @@ def main() -> None:
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
         rig = Rig(sandbox, postgres)
         with rig.receiver(0) as url, rig.receiver(0) as collector:
-            config = sandbox.path / "tracing.yaml"
-            destination = {"url": url, "secrets": [{"env": "BENCH_SECRET"}], "max_in_flight": SLOTS}
-            config.write_text(
-                json.dumps(
-                    {"database": {"dsn": rig.dsn}, "log": {"level": "warning"}, "destinations": {NAME: destination}}
-                )
-            )
-            found = rounds(rig, str(config), collector, number=arguments.rounds, jobs=arguments.jobs)
+            found = rounds(rig, url, collector, number=arguments.rounds, jobs=arguments.jobs)
     report(found, arguments.jobs)
 
 
