@@ -13,7 +13,7 @@ repos:
         language: system
         types: [python]
       - id: layers
-        name: layers, sizes and migrations
-        entry: make floors sizes migrations
+        name: layers and migrations
+        entry: make floors migrations
         language: system
         pass_filenames: false

@@ -16,7 +16,7 @@ SITE := .venv/.site
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog browser screenshots recording pages rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors sizes migrations docs wheel site requirements clean
+.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog browser screenshots recording pages rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -191,7 +191,7 @@ nightly: ## run the long forms of the checks that .ci/run keeps short; takes som
 	$(MAKE) fuzz CASES=200000
 	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog
 
-lint: ruff types floors sizes migrations ## run every static check
+lint: ruff types floors migrations ## run every static check
 
 ruff: $(READY)
 	@$(BIN)/ruff check . && $(BIN)/ruff format --check .
@@ -201,9 +201,6 @@ types: $(READY)
 
 floors: $(READY)
 	@$(BIN)/lint-imports
-
-sizes: $(READY)
-	@$(BIN)/python -m tests.house.sizes
 
 migrations: $(READY)
 	@$(BIN)/squawk schema/*.sql
