@@ -16,7 +16,7 @@ SITE := .venv/.site
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog browser screenshots recording pages rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
+.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -122,6 +122,9 @@ recording: $(READY) ## write docs/images/demo.svg from a run of the demo
 
 pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
 	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
+
+upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
+	@$(BIN)/pytest tests/releases/upgrade.py
 
 rollout: $(READY) ## replace one version with another, and scale from 1 replica to 8 and back, under load
 	@$(BIN)/pytest -s tests/rollout/rollout.py

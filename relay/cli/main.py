@@ -25,6 +25,7 @@ from relay.cli.options import json_option
 from relay.cli.runner import actor, async_command, async_service, fail, load_settings, open_database, unblock_signals
 from relay.config import colour_unwanted
 from relay.database import migrate as migrations
+from relay.database import upgrade
 from relay.errors import ConfigError, RelayError, StoppedError
 from relay.operator import check as checks
 from relay.operator.registry import Destinations
@@ -100,7 +101,7 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
     Example: relay migrate --check || relay migrate
     """
     if sql:
-        click.echo(migrations.script(after), nl=False)
+        click.echo(upgrade.script(after), nl=False)
         return 0
     dsn = load_settings(context).database.current_dsn()
     if only_check:

@@ -195,7 +195,7 @@ class DestinationSettings(Defaults):
     """Where to send the requests: an https URL without user, password or fragment. By reference if the URL is itself a
     credential, as with Slack and Teams: only its host is ever shown."""
     topics: tuple[Topic, ...] = ()
-    """Topics that the destination subscribes to: a topic, `prefix.*`, or `*`, which does not include `relay.*`
+    """Topics that the destination subscribes to: a topic, `prefix.*`, or `*`, which excludes the relay's events
     (docs/events.md). Without any, it receives only jobs that name it. A topic has 1 to 255 of the characters
     `A-Z a-z 0-9 _ . : / -` and begins with a letter, digit or `_`."""
     secrets: tuple[Reference, ...] = ()

@@ -10,6 +10,7 @@ from relay.config.settings import Settings
 from relay.config.url import origin
 from relay.errors import ConfigError
 from relay.rules.text import counted
+from relay.rules.topics import is_event_topic
 
 _SHOWN = 3
 
@@ -105,7 +106,8 @@ class _Subscriptions:
 def _prefixes(topic: str) -> list[str]:
     """Return each prefix that ends in a dot, and the empty one, except for topics that `*` does not include."""
     prefixes = [topic[: place + 1] for place, character in enumerate(topic) if character == "."]
-    return prefixes if topic.startswith("relay.") else ["", *prefixes]
+    # `relay.*` is the usual subscription to the events, and few applications have other topics below it.
+    return prefixes if is_event_topic(topic) or topic == "relay.*" else ["", *prefixes]
 
 
 def _listed(names: list[str]) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from datetime import datetime
 
@@ -9,9 +10,13 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.pool import SQL
+from relay.rules.text import escaped
 from relay.rules.times import instant
 
-_POLL_S = 1.0
+# A migration waits for a lock in tries of 400 ms (lock_tables.sql), which a slower poll would miss.
+_POLL_S = 0.1
+# A transaction that is in the way for a shorter time is ordinary work.
+_REPORTED_AFTER_S = 1.0
 
 
 @contextlib.asynccontextmanager
@@ -22,7 +27,7 @@ async def blockers_reported(
     pid: int,
     ours: Sequence[int],
 ) -> AsyncIterator[None]:
-    """Calls `tell` whenever sessions other than `ours` block the session `pid` or hold the migration lock."""
+    """Calls `tell` once for each transaction, except `ours`, that keeps blocking `pid` or has the migration lock."""
     watching = asyncio.create_task(_watch(tell, connect, {"pid": pid, "ours": list(ours)}))
     try:
         yield
@@ -35,16 +40,19 @@ async def blockers_reported(
 async def _watch(
     tell: Callable[[str], None], connect: Callable[[], Awaitable[AsyncConnection]], parameters: dict[str, object]
 ) -> None:
-    reported: set[int] = set()
-    await asyncio.sleep(_POLL_S)
+    first_seen_s: dict[str, float] = {}
+    reported: set[str] = set()
+    await asyncio.sleep(_REPORTED_AFTER_S)
     # On a connection of its own: CREATE INDEX CONCURRENTLY waits for every transaction with an older snapshot.
     async with await connect() as connection:
         while True:
             cursor = await connection.execute(SQL["blockers"], parameters)
-            blockers = {pid: _describe(pid, *columns) async for pid, *columns in cursor}
-            if blockers and blockers.keys() != reported:
-                tell(f"waits for {'; '.join(blockers.values())}")
-            reported = set(blockers)
+            blockers = [_describe(*row) async for row in cursor]
+            now_s = time.monotonic()
+            lasting = [each for each in blockers if now_s - first_seen_s.setdefault(each, now_s) >= _REPORTED_AFTER_S]
+            if not reported.issuperset(lasting):
+                tell(f"waits for {'; '.join(lasting)}")
+                reported.update(lasting)
             await asyncio.sleep(_POLL_S)
 
 
@@ -53,4 +61,4 @@ def _describe(pid: int, user: str | None, application: str | None, since: dateti
         return "a prepared transaction (pg_prepared_xacts)"
     name = f"pid {pid}, user {user}" if user else f"pid {pid}, {kind}"
     began = f", in a transaction since {instant(since)}" if since else ""
-    return f"{name}, application {application or 'unnamed'}{began}"
+    return escaped(f"{name}, application {application or 'unnamed'}{began}")

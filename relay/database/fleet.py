@@ -20,6 +20,8 @@ class Fleet:
         self._started_s = time.monotonic()
         #: When an operator ended all waits for a destination, as of the last beat, in seconds since the epoch.
         self.resumed: Mapping[str, float] = {}
+        #: Whether jobs waited for a replica to route them, as of the last beat.
+        self.routing_failed = False
         # Deliveries that could not be recorded, since another session had their destination locked.
         self._missed: list[tuple[Destination, str | None]] = []
         self.configure(destinations)
@@ -43,7 +45,8 @@ class Fleet:
         if not found:
             await self._join()
             [found] = await self._database.transact(beat)
-        self.resumed = next((resumed or {} for *_, resumed, _ in found), {})
+        self.resumed = next((resumed or {} for *_, resumed, _, _ in found), {})
+        self.routing_failed = any(failed for *_, failed in found)
         return [Peer(name, knows, rate_totals, held or {}) for name, knows, rate_totals, held, *_ in found]
 
     async def report(self, outcomes: Sequence[tuple[Destination, str | None]]) -> list[tuple[str, str]]:

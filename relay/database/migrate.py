@@ -14,43 +14,18 @@ from relay.database.login import Connection, Login
 from relay.database.migration import Comparison, Migration, judge, migrations
 from relay.database.pool import SQL, server_name
 from relay.database.preflight import HIDDEN, Preflight, preflight, refuse_database, refuse_missing_roles, refuse_user
-from relay.database.restore import adopt, record, restore_grants
+from relay.database.restore import adopt, restore_grants
+from relay.database.upgrade import CREATE_SCHEMA, CREATE_TABLE, NEEDS_FINITE_TIMES, locks, record, with_correction
 from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.rules.text import counted
 
 _LOCK_TIMEOUT_S = 3
 _CONNECT_TIMEOUT_S = 5
 _LOCK_TRIES = 20
 # A comparison only reads the catalog and a table of a few rows.
 _COMPARE_TIMEOUT_S = 10
-
-_CREATE_SCHEMA = b"CREATE SCHEMA IF NOT EXISTS outbox;"
-_CREATE_TABLE = b"""
-CREATE TABLE IF NOT EXISTS outbox.migration (
-    version              integer     NOT NULL,
-    name                 text        NOT NULL,
-    checksum             text        NOT NULL,
-    old_replicas_may_run boolean     NOT NULL,
-    applied_at           timestamptz NOT NULL DEFAULT now(),
-    CONSTRAINT migration_pkey PRIMARY KEY (version)
-);
-"""
-
-
-def script(after: int = 0) -> str:
-    """Returns the migrations after number `after` as one SQL script, for another tool to run in a transaction.
-
-    The script also records each of them in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError if
-    there is none.
-    """
-    wanted = [m for m in migrations() if m.version > after]
-    if not wanted:
-        raise SchemaError(f"no migration after {after}: this version's last is {migrations()[-1].name}")
-    # With this setting off, as a role may have it, a backslash in a pattern would mean something else.
-    parts = ["SET LOCAL standard_conforming_strings = on;"]
-    parts += [] if after else [_CREATE_SCHEMA.decode() + _CREATE_TABLE.decode().rstrip()]
-    for migration in wanted:
-        parts += [f"{record(migration).as_string()};", migration.sql.decode().strip()]
-    return "\n\n".join(parts) + "\n"
+# How many ids a message lists.
+_SHOWN = 20
 
 
 async def migrate(
@@ -92,7 +67,7 @@ async def _upgrade(worker: AsyncConnection, wanted: tuple[Migration, ...], tell:
     elif missing:
         # CREATE SCHEMA IF NOT EXISTS needs the privilege to create one even if it exists.
         if found.owner is None:
-            await worker.execute(_CREATE_SCHEMA)
+            await worker.execute(CREATE_SCHEMA)
         await _apply_all(worker, missing, tell)
     # Only the grants of this version's schema are known.
     same = (await _compare(worker, migrations()))[0].verdict == "same"
@@ -117,9 +92,9 @@ async def _applied(worker: AsyncConnection, found: Preflight, wanted: tuple[Migr
 
 
 async def _apply_all(worker: AsyncConnection, missing: list[Migration], tell: Callable[[str], None]) -> None:
-    await worker.execute(_CREATE_TABLE)
+    await worker.execute(CREATE_TABLE)
     for migration in missing:
-        await _apply(worker, migration)
+        await _apply(worker, migration, missing, tell)
     tell(f"applied {', '.join(m.name for m in missing)}")
 
 
@@ -159,22 +134,27 @@ async def _compare(connection: AsyncConnection, wanted: tuple[Migration, ...]) -
     return judge(rows, wanted), {version for version, *_ in rows}
 
 
-async def _apply(connection: AsyncConnection, migration: Migration) -> None:
+async def _apply(
+    connection: AsyncConnection, migration: Migration, missing: list[Migration], tell: Callable[[str], None]
+) -> None:
+    files = with_correction(migration, missing)
     for _ in range(_LOCK_TRIES):
         try:
+            if migration.name == NEEDS_FINITE_TIMES:
+                await _make_times_finite(connection, tell)
             if migration.transactional:
                 async with connection.transaction():
                     # Recorded first: the primary key stops a second process even if the advisory lock was lost.
                     await connection.execute(record(migration))
-                    await connection.execute(migration.sql)
+                    # In one message, so that the time for which tables are locked includes only one more round trip.
+                    await connection.execute(b";\n".join([*locks(files), *(each.sql for each in files)]))
             else:
                 # Such a file can be run again: it drops a half-built index before it builds one.
                 for statement in migration.sql.split(b";\n"):
                     if not _is_only_comment(statement):
                         await connection.execute(statement)
                 await connection.execute(record(migration))
-        except errors.LockNotAvailable:
-            # Every session that queues behind a waiting table lock waits too, so this gives up and tries again.
+        except (errors.LockNotAvailable, errors.DeadlockDetected):
             await asyncio.sleep(random.uniform(0.5, 1.5))
         except errors.Error as error:
             if connection.broken:
@@ -186,6 +166,13 @@ async def _apply(connection: AsyncConnection, migration: Migration) -> None:
         f"{migration.name}: a table stayed locked for {_LOCK_TRIES} tries of {_LOCK_TIMEOUT_S} s; "
         "end the transaction that holds it (pg_stat_activity) and run `relay migrate` again"
     )
+
+
+async def _make_times_finite(connection: AsyncConnection, tell: Callable[[str], None]) -> None:
+    ids = [str(job_id) async for (job_id,) in await connection.execute(SQL["finite_times"])]
+    if ids:
+        shown = ", ".join(ids[:_SHOWN]) + (", …" if ids[_SHOWN:] else "")
+        tell(f"replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in {counted(len(ids), 'job')}: {shown}")
 
 
 def _is_only_comment(statement: bytes) -> bool:

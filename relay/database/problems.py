@@ -6,6 +6,7 @@ from relay.database.migration import Comparison
 from relay.database.pool import Database, Transaction
 from relay.errors import SchemaError
 
+_ONCE = "docs/producers/once.md shows how to enqueue an event only once"
 _SENTENCES = {
     "missing": "{name} outbox.{table} is missing, though its migration is recorded: `relay check --schema` lists all "
     "that is missing, `relay migrate --sql` prints the statements that create it, and a backup has the rows",
@@ -17,6 +18,14 @@ _SENTENCES = {
     "rule": "rule {name} rewrites the statements on outbox.{table}: DROP RULE {name} ON outbox.{table}",
     "child": "{name} inherits from outbox.{table}, whose indexes and triggers do not cover its rows: "
     "ALTER TABLE {name} NO INHERIT outbox.{table}",
+    "unique index": "unique index {name} can drop or refuse the copies that further subscribers get of a job: "
+    "DROP INDEX outbox.{name}; " + _ONCE,
+    "unique constraint": "constraint {name} can drop or refuse the copies that further subscribers get of a job: "
+    "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}; " + _ONCE,
+    "own trigger": "trigger {name} runs before a job is stored, so it can drop the job or one subscriber's copy of it: "
+    "DROP TRIGGER {name} ON outbox.{table}; an AFTER trigger can still check or record jobs",
+    "cascade": "foreign key {name} deletes jobs that were not delivered, together with the row that they refer to: "
+    "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}",
     "trigger": "trigger {name} of outbox.{table} does not fire: ALTER TABLE outbox.{table} ENABLE TRIGGER {name}",
     "read-only": "new sessions are read-only, so applications cannot insert jobs: {name}; some managed services set "
     "this while the disk is almost full: enlarge it first",

@@ -8,16 +8,8 @@ from relay.database.migration import Migration
 from relay.database.pool import SQL
 from relay.database.preflight import preflight, refuse_user
 from relay.database.schema_diff import Difference, differences
+from relay.database.upgrade import record
 from relay.errors import SchemaError
-
-_RECORD = sql.SQL(
-    "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
-)
-
-
-def record(migration: Migration) -> sql.Composed:
-    """Returns the statement that records a migration as applied."""
-    return _RECORD.format(migration.version, migration.name, migration.checksum, migration.old_replicas_may_run)
 
 
 async def adopt(connection: AsyncConnection, missing: Sequence[Migration], tell: Callable[[str], None]) -> None:

@@ -1,8 +1,8 @@
 """One replica: the stages of the pipeline, connected, and the loops that run them.
 
 A job passes claim → dispatch → deliver → settle. Beside that run the listener and the loops scout, beat, renew,
-reclaim, heal, retain, replay and sample. Stages do not import each other: each gets what it needs of another as a
-function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from one stage to the next.
+reclaim, heal, route, retain, replay and sample. Stages do not import each other: each gets what it needs of another
+as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from one stage to the next.
 """
 
 import asyncio
@@ -21,6 +21,7 @@ from relay.http.sender import Sender
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.replay import Replayer
 from relay.maintenance.retention import Retainer
+from relay.maintenance.routing import Router
 from relay.maintenance.sweep import Sweeper
 from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
@@ -115,6 +116,7 @@ class Replica:
             self._fleet,
             queues=lambda: self._dispatcher.queues,
             on_change=self._dispatcher.reconsider,
+            on_routing_failure=lambda: self.wake("route"),
             idle=lambda: bool(self._flag.raised),
             clock=self.clock,
         )
@@ -140,6 +142,7 @@ class Replica:
             "renew": self._leases.step,
             "reclaim": self._sweeper.reclaim,
             "heal": self._sweeper.repair_stranded,
+            "route": Router(self._database, actor=locked_by).step,
             "retain": self._retainer.step,
             "replay": Replayer(self._database).step,
             "sample": self.sampler.step,

@@ -6,7 +6,15 @@ from collections.abc import Sequence
 from pathlib import Path
 
 CACHE = Path(__file__).parents[2] / ".cache"
-PACKAGES = ("pg@8", "knex@3", "@opentelemetry/api@1", "@opentelemetry/core@2", "actionlint@2")
+PACKAGES = (
+    "pg@8",
+    "knex@3",
+    "drizzle-orm@0.45",
+    "sequelize@6",
+    "@opentelemetry/api@1",
+    "@opentelemetry/core@2",
+    "actionlint@2",
+)
 
 
 def modules(name: str = "producers", packages: Sequence[str] = PACKAGES) -> Path:

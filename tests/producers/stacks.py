@@ -14,7 +14,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.database.migrate import compare, migrate, script
+from relay.database.migrate import compare, migrate
+from relay.database.upgrade import script
 from tests.docs.pages import blocks, snippet
 from tests.producers.npm import modules
 from tests.producers.scenario import TRACEPARENT, assert_created
@@ -55,7 +56,7 @@ def run_program(shop: str, folder: Path, *command: str, **environment: str) -> N
     assert (done.stdout, done.stderr) == ("1\n", "")
 
 
-@pytest.mark.parametrize("client", ["pg", "knex"])
+@pytest.mark.parametrize("client", ["pg", "knex", "drizzle", "sequelize"])
 def test_node(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
     page(tmp_path, "node", "js", "page.mjs", "main.mjs")
     (tmp_path / "node_modules").symlink_to(modules())

@@ -144,6 +144,33 @@ def test_triggers(shop: str, shop_owner: str) -> None:
     ]
 
 
+@pytest.mark.parametrize("as_owner", [False, True])
+def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: str, *, as_owner: bool) -> None:
+    [trigger] = blocks("docs/producers/triggers.md", "sql")
+    assert psql(shop, f"{trigger} CREATE SEQUENCE order_id START 5000;").returncode == 0
+    dsn = shop_owner if as_owner else shop
+    with psycopg.connect(dsn, autocommit=True) as one, psycopg.connect(dsn, autocommit=True) as other:
+        one.execute("INSERT INTO orders SELECT nextval('order_id'), 'new' FROM generate_series(1, 2)")
+        other.execute("INSERT INTO orders VALUES (nextval('order_id'), 'new')")
+        one.execute("UPDATE orders SET status = 'paid' WHERE id = 42")
+        assert [each.execute("SELECT lastval()").fetchall() for each in (one, other)] == [[(5001,)], [(5002,)]]
+    assert len(jobs(shop_owner)) == 2 * 4
+
+
+def test_an_event_is_enqueued_once_for_every_subscriber(shop: str, shop_owner: str) -> None:
+    table, enqueue, forget = (each.encode() for each in blocks("docs/producers/once.md", "sql"))
+    with psycopg.connect(shop) as connection:
+        connection.execute(table)
+        returned = []
+        for _ in range(2):
+            connection.execute("SELECT FROM orders WHERE id = 42 FOR UPDATE")
+            returned.append(len(connection.execute(enqueue).fetchall()))
+            assert connection.execute(forget).rowcount == 0
+            connection.commit()
+    assert returned == [1, 0]
+    assert [job[0] for job in jobs(shop_owner)] == ["billing", "search"]
+
+
 def test_an_insert_without_the_entitys_lock_is_refused(shop: str) -> None:
     done = psql(shop, "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-42', '{}')")
     assert "order-42 is not locked" in done.stderr

@@ -52,7 +52,29 @@ HINDERS = [
         "cannot insert jobs: ALTER ROLE schema_producer RESET default_transaction_read_only",
     ),
 ]
+NOTHING = "CREATE FUNCTION {}() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'"
+DROPS_JOBS = [
+    "CREATE UNIQUE INDEX ON outbox.job (idempotency_key)",
+    'CREATE UNIQUE INDEX "only once" ON outbox.job (lower(idempotency_key)) INCLUDE (id) WHERE holds_lane',
+    "CREATE UNIQUE INDEX ON outbox.job (destination, idempotency_key)",
+    "ALTER TABLE outbox.job ADD UNIQUE (topic, entity_key) DEFERRABLE",
+    "ALTER TABLE outbox.job ADD EXCLUDE USING hash (idempotency_key WITH =)",
+    (
+        f'{NOTHING.format("outbox.skip")}; CREATE TRIGGER "Skip" BEFORE INSERT OR UPDATE ON outbox.job'
+        " FOR EACH ROW EXECUTE FUNCTION outbox.skip()"
+    ),
+    (
+        "CREATE TABLE public.orders (key text PRIMARY KEY);"
+        " ALTER TABLE outbox.job ADD FOREIGN KEY (entity_key) REFERENCES public.orders ON DELETE CASCADE"
+    ),
+]
 HARMLESS = [
+    "CREATE INDEX ON outbox.job (idempotency_key)",
+    "CREATE UNIQUE INDEX ON outbox.job (topic, id)",
+    (
+        f"{NOTHING.format('public.audit')}; CREATE TRIGGER audit AFTER INSERT ON outbox.job"
+        " FOR EACH ROW EXECUTE FUNCTION public.audit()"
+    ),
     "ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_route",
     "ALTER TABLE outbox.job FORCE ROW LEVEL SECURITY",
     "CREATE TABLE public.other (LIKE outbox.job)",
@@ -91,6 +113,16 @@ async def test_a_problem_of_producers_does_not_stop_a_replica(one: Connection, c
     obstacles = await found(one, change)
     assert any(expected in each.sentence for each in obstacles)
     assert not any(each.stops for each in obstacles)
+
+
+@pytest.mark.parametrize("change", DROPS_JOBS)
+async def test_what_can_drop_a_job_is_a_fault_that_the_suggested_statement_removes(
+    one: Connection, change: str
+) -> None:
+    [problem] = await found(one, change)
+    assert (problem.fault, problem.stops) == (True, False)
+    remedy = problem.sentence.partition(": ")[2].partition(";")[0]
+    assert await found(one, f"{change}; {remedy}") == []
 
 
 @pytest.mark.parametrize("change", HARMLESS)

@@ -7,6 +7,7 @@ import psycopg
 import pytest
 
 from tests.schema.rows import Connection, column, rows
+from tests.schema.test_roles import WRITABLE
 
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "schema" / "README.md").read_text()
@@ -18,13 +19,9 @@ def test_it_fits_on_one_screen() -> None:
     assert max(map(len, lines)) <= 120
 
 
-async def test_its_columns_are_the_ones_a_producer_may_write(connection: Connection) -> None:
-    granted = await column(
-        connection,
-        "SELECT column_name::text FROM information_schema.column_privileges WHERE grantee = 'outbox_producer'"
-        " AND table_schema = 'outbox' AND table_name = 'job' AND privilege_type = 'INSERT'",
-    )
-    assert sorted(re.findall(r"^\| `(\w+)` \|", TEXT, re.MULTILINE)) == sorted(granted)
+def test_its_columns_are_the_ones_a_producer_may_write() -> None:
+    # test_defaults.py shows that the database refuses a value in each other column.
+    assert set(re.findall(r"^\| `(\w+)` \|", TEXT, re.MULTILINE)) == WRITABLE
 
 
 async def test_its_example_runs_for_a_producer(connection: Connection, producer: Connection) -> None:

@@ -6,6 +6,7 @@ import sys
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from relay.database.migrate import compare, migrate
 from relay.database.migration import migrations
@@ -35,6 +36,18 @@ async def test_a_user_who_may_not_create_the_schema_is_told_the_grant(new_databa
         assert await value(connection, NOTHING) == 0
         grant = refused.stderr.partition("outbox: ")[2].partition(",")[0]
         assert grant.startswith("GRANT CREATE ON DATABASE ")
+        await connection.execute(grant.encode())
+    assert relay(mine, "migrate").returncode == 0
+
+
+@pytest.mark.usefixtures("template")
+async def test_the_suggested_grant_quotes_the_names(postgres: Postgres) -> None:
+    dsn = postgres.create_database("my-app")
+    async with connected(dsn) as connection:
+        await connection.execute('CREATE ROLE "relay@p.iam" LOGIN')
+        mine = make_conninfo(dsn, user="relay@p.iam")
+        grant = relay(mine, "migrate").stderr.partition("outbox: ")[2].partition(",")[0]
+        assert grant == 'GRANT CREATE ON DATABASE "my-app" TO "relay@p.iam"'
         await connection.execute(grant.encode())
     assert relay(mine, "migrate").returncode == 0
 

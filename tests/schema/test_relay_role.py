@@ -17,8 +17,8 @@ from tests.schema.rows import Connection, insert
 from tests.store.jobs import settled_ids
 
 
-# Without those that EXPLAIN cannot take: LOCK, and the DO block that only an owner runs.
-@pytest.mark.parametrize("name", sorted(SQL.keys() - {"registry_lock", "grants"}))
+# Without those that EXPLAIN cannot take: LOCK, and the DO blocks that only an owner runs.
+@pytest.mark.parametrize("name", sorted(SQL.keys() - {"registry_lock", "grants", "lock_tables"}))
 async def test_a_relay_may_run_each_of_its_statements(replica: Connection, name: str) -> None:
     # EXPLAIN requires the same privileges as the statement.
     parameters = dict.fromkeys(re.findall(rb"%\((\w+)\)s", SQL[name]))

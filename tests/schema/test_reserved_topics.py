@@ -1,21 +1,42 @@
-"""Topics that begin with `relay.` are for events of the relay."""
+"""The topics of the relay's own events are reserved, and no other topic is."""
+
+import re
 
 import pytest
 from psycopg import errors
 
+from relay.rules.topics import is_event_topic
+from tests.docs.pages import text
 from tests.schema.rows import Connection, column, insert, subscribe
 
+RESERVED = [*re.findall(r"^### (relay\..*)", text("docs/events.md"), re.MULTILINE), "relay.endpoint.disabled"]
+FREE = ["relay", "relay.x", "relay.ping", "relay.job", "relay.jobs.dead", "relay.operational", "my.relay.job.dead"]
 
-async def test_a_producer_may_not_insert_a_reserved_topic(producer: Connection) -> None:
-    for destination in (None, "shop"):
+
+@pytest.mark.parametrize("destination", [None, "shop"])
+async def test_a_producer_may_not_insert_a_reserved_topic(producer: Connection, destination: str | None) -> None:
+    assert "relay.operation" in RESERVED
+    for topic in RESERVED:
         with pytest.raises(errors.CheckViolation) as refused:
-            await insert(producer, destination=destination, topic="relay.job.dead")
+            await insert(producer, destination=destination, topic=topic)
         assert refused.value.diag.constraint_name == "job_topic_does_not_begin_with_relay"
-    await insert(producer, topic="relay")
+
+
+async def test_every_other_topic_is_accepted_and_reaches_a_wildcard(
+    connection: Connection, producer: Connection
+) -> None:
+    await subscribe(connection, "everything", "*")
+    for topic in FREE:
+        await insert(producer, destination=None, topic=topic)
+    assert await column(connection, "SELECT destination FROM outbox.job") == ["everything"] * len(FREE)
+
+
+def test_the_configuration_has_the_same_rule() -> None:
+    assert [topic for topic in (*RESERVED, *FREE) if is_event_topic(topic)] == RESERVED
 
 
 async def test_the_owner_may(connection: Connection) -> None:
-    await insert(connection, topic="relay.ping")
+    assert await insert(connection, topic="relay.job.dead") == 1
 
 
 async def test_a_wildcard_does_not_include_reserved_topics(connection: Connection) -> None:

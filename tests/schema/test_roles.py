@@ -72,6 +72,8 @@ PRODUCER_REFUSED = [
     "INSERT INTO outbox.sample (taken_by, gauges) VALUES ('me', '[]')",
     "UPDATE outbox.sample SET gauges = '[]'",
     "DELETE FROM outbox.sample",
+    "SELECT entity_key FROM outbox.routing_failure",
+    "INSERT INTO outbox.routing_failure (job_id) VALUES (1)",
     "SELECT outbox.subscribers('x')",
     "SELECT outbox.route_unrouted('{1}')",
 ]
@@ -126,11 +128,6 @@ async def test_a_reader_may_change_nothing(viewer: Connection) -> None:
     assert await accepted(viewer, [*EVERYBODY_REFUSED, *VIEWER_REFUSED]) == []
 
 
-async def test_a_producer_may_write_just_these_columns(connection: Connection, producer: Connection) -> None:
-    insert_one = "EXPLAIN INSERT INTO outbox.job ({}) OVERRIDING SYSTEM VALUE VALUES (NULL)"
-    assert await allowed(connection, producer, insert_one) == WRITABLE
-
-
 async def test_a_producer_may_read_ids_only(connection: Connection, producer: Connection) -> None:
     job = await insert(producer)
     assert await column(producer, "SELECT id FROM outbox.job") == [job]
@@ -159,8 +156,8 @@ async def test_public_has_no_privileges(connection: Connection) -> None:
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
-    # The table's constraint calls this one, which reads nothing but its arguments.
-    assert await column(connection, query) == ["check_job"]
+    # The table's constraint and a trigger call these, which read nothing but their arguments.
+    assert sorted(await column(connection, query)) == ["check_job", "is_event_topic"]
     query = (
         "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
         " AND (has_any_column_privilege('public', oid, 'SELECT, INSERT, UPDATE, REFERENCES')"

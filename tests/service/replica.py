@@ -87,7 +87,7 @@ class Done:
 class Installation:
     """A configuration file, an environment without other settings, and the processes started with both."""
 
-    def __init__(self, sandbox: Sandbox, folder: Path, dsn: str) -> None:
+    def __init__(self, sandbox: Sandbox, folder: Path, dsn: str, *, python: str = sys.executable) -> None:
         self.dsn = dsn
         self.replicas: list[Replica] = []
         #: What the commands printed.
@@ -98,6 +98,7 @@ class Installation:
             "RELAY_CONFIG": str(folder / "relay.yaml"),
             "SECRET": SECRET,
         }
+        self._python = python
         self._sandbox = sandbox
         self._folder = folder
         self._readers: list[asyncio.Task[None]] = []
@@ -126,7 +127,7 @@ class Installation:
     async def command(self, *arguments: str) -> Done:
         """Runs a relay command until it ends."""
         process = await asyncio.create_subprocess_exec(
-            sys.executable,
+            self._python,
             "-m",
             "relay",
             *arguments,
@@ -160,7 +161,7 @@ class Installation:
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
-        command: Sequence[str] = (sys.executable, "-m", "relay", "run")
+        command: Sequence[str] = (self._python, "-m", "relay", "run")
         process = self._sandbox.start(command, log=log, env={**self.environment, "RELAY_REPLICA_NAME": name})
         stream = asyncio.StreamReader(limit=1 << 20)
         protocol: Callable[[], asyncio.StreamReaderProtocol] = lambda: asyncio.StreamReaderProtocol(stream)  # noqa: E731

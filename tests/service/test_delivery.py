@@ -195,3 +195,19 @@ async def test_rows_of_an_unknown_destination_stay_unchanged(
     )
     assert after == before
     assert await counts(connection) == {"pending": 2, "done": 1}
+
+
+async def test_a_replica_routes_a_job_whose_routing_failed(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}})
+    assert (await installation.command("sync")).code == 0
+    replica = await installation.start()
+    insert = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-1', %s)"
+    async with connection.transaction():
+        await connection.execute("ALTER FUNCTION outbox.subscribers RENAME TO other")
+        await connection.execute(insert, ["1"])
+        await connection.execute("ALTER FUNCTION outbox.other RENAME TO subscribers")
+    await connection.execute(insert, ["2"])
+    assert [each.body for each in await receiver.wait_for(2)] == [b"1", b"2"]
+    await replica.event("jobs_routed_late", first=1)

@@ -38,6 +38,7 @@ class Replica:
             Fleet(self.connections, destinations, name=self.name),
             queues=lambda: self.queues,
             on_change=self.changed.append,
+            on_routing_failure=lambda: None,
             idle=lambda: False,
             clock=Clock(),
         )

@@ -31,7 +31,20 @@ from tests.metrics.scrape import Web
 from tests.receiver import Arrival, Receiver, status
 from tests.service.replica import Installation
 
-LOOPS = ("claim", "scout", "beat", "settle", "renew", "reclaim", "heal", "retain", "replay", "sample", "reload")
+LOOPS = (
+    "claim",
+    "scout",
+    "beat",
+    "settle",
+    "renew",
+    "reclaim",
+    "heal",
+    "route",
+    "retain",
+    "replay",
+    "sample",
+    "reload",
+)
 STALL_S = 1.5
 
 

@@ -7,7 +7,8 @@
 -- missing in `held`, since another replica may not have read that yet.
 --
 -- It also ends the pauses whose time is over (pause.sql) and wakes the replicas for these destinations (wake.sql). With
--- `idle` it refreshes the idle flag (idle.sql).
+-- `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_failed.sql has work; it is read here,
+-- so that an idle replica needs no statement for it.
 --
 -- locks   this replica's row, which no other session locks; destinations, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey. The update changes no index (HOT).
@@ -48,7 +49,8 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
        (SELECT jsonb_object_agg(d.name, extract(epoch FROM d.resumed_at))
           FROM outbox.destination d
          WHERE d.resumed_at > now() - interval '15 s') AS resumed,
-       (SELECT f.value FROM flag f) AS idle
+       (SELECT f.value FROM flag f) AS idle,
+       EXISTS (SELECT FROM outbox.routing_failure) AS routing_failed
   FROM beat b
   JOIN outbox.replica r ON r.seen_at > now() - interval '15 s'
  ORDER BY r.name

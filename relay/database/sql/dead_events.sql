@@ -22,7 +22,7 @@ SELECT outbox.write_event('job.dead', d.destination, json_build_object(
                         FROM outbox.destination s
                        WHERE s.retired_at IS NULL AND s.topics && '{relay.*,relay.job.*,relay.job.dead}')
           AND j.id = ANY (%(ids)s::bigint[]) AND (j.status = 'dead' AND j.finished_at = now()) IS TRUE
-          AND NOT starts_with(j.topic, 'relay.')
+          AND NOT outbox.is_event_topic(j.topic)
         GROUP BY j.destination
         ORDER BY j.destination
        ) d

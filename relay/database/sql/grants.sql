@@ -9,17 +9,21 @@ BEGIN
 
     GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at,
                   priority, max_attempts, traceparent, tracestate),
+          -- The trigger job_accepts_only_defaults refuses every value but the default in these.
+          INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
+                  scheduled_at, reported_at),
           SELECT (id)
        ON outbox.job TO outbox_producer;
     GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
     GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
-    GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.check_job, outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 
     GRANT SELECT, UPDATE, DELETE ON outbox.job TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE ON outbox.destination, outbox.sample, outbox.replay, outbox.backfill TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt, outbox.replica, outbox.replay_job, outbox.traffic
        TO outbox_relay;
     GRANT SELECT, INSERT ON outbox.operation TO outbox_relay;
+    GRANT SELECT, DELETE ON outbox.routing_failure TO outbox_relay;
     GRANT SELECT ON outbox.migration TO outbox_relay;
     GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
     GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
@@ -29,7 +33,8 @@ BEGIN
     GRANT EXECUTE ON FUNCTION outbox.longest_wait_s TO outbox_reader;
 
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
-                    outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic
+                    outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
+                    outbox.routing_failure
        TO outbox_reader;
 END
 $$

@@ -1,4 +1,5 @@
--- Whether the connected user can migrate this database, found before anything is changed. One row.
+-- Whether the connected user can migrate this database, found before anything is changed. One row. The names of
+-- the user, the database and the owner are quoted where SQL needs it, since they appear in suggested statements.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 WITH outbox AS (
@@ -10,9 +11,10 @@ relation AS (
       JOIN outbox p ON p.oid = c.relnamespace
      WHERE c.relkind NOT IN ('i', 'I', 'c')
 )
-SELECT getdatabaseencoding() AS encoding, current_user::text AS user, current_database()::text AS database,
+SELECT getdatabaseencoding() AS encoding, quote_ident(current_user) AS user,
+       quote_ident(current_database()) AS database,
        has_database_privilege(current_database(), 'CREATE') AS may_create_schema,
-       (SELECT pg_get_userbyid(p.nspowner)::text FROM outbox p) AS owner,
+       (SELECT quote_ident(pg_get_userbyid(p.nspowner)) FROM outbox p) AS owner,
        NOT EXISTS (SELECT FROM outbox p WHERE NOT pg_has_role(p.nspowner, 'USAGE'))
        AND NOT EXISTS (SELECT FROM relation r WHERE NOT pg_has_role(r.relowner, 'USAGE')) AS owns,
        (SELECT r.relkind::text FROM relation r WHERE r.relname = 'migration') AS migration_kind,

@@ -15,6 +15,7 @@ WITH needed AS (
                    ('replay', 'SELECT INSERT UPDATE'),
                    ('backfill', 'SELECT INSERT UPDATE'),
                    ('replay_job', 'SELECT INSERT UPDATE DELETE'),
+                   ('routing_failure', 'SELECT DELETE'),
                    ('traffic', 'SELECT INSERT UPDATE DELETE')) AS t (name, privileges)
      UNION ALL
     SELECT 'SELECT on sequences outbox.job_id_seq and outbox.operation_id_seq',

@@ -15,7 +15,7 @@ WITH relay_table AS (
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
-                         'backfill', 'traffic', 'migration')
+                         'backfill', 'traffic', 'routing_failure', 'migration')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -38,6 +38,35 @@ hidden AS (
       FROM relay_table o
      WHERE o.relrowsecurity
 ),
+-- What a user has added to outbox.job that can drop a job. A unique index that has the id in its key is harmless. One
+-- with the destination is not: ON CONFLICT does not apply to the copies, and a backfill replaces a job by an equal one.
+addition AS (
+    SELECT CASE WHEN k.oid IS NULL THEN 'unique index' ELSE 'unique constraint' END AS kind,
+           quote_ident(coalesce(k.conname, c.relname)) AS name
+      FROM relay_table o
+      JOIN pg_index i ON i.indrelid = o.oid
+      JOIN pg_class c ON c.oid = i.indexrelid
+      LEFT JOIN pg_constraint k ON k.conindid = i.indexrelid AND k.conrelid = o.oid AND k.contype IN ('p', 'u', 'x')
+     WHERE o.name = 'job' AND c.relname <> 'job_running'
+       AND (i.indisexclusion OR (i.indisunique AND NOT EXISTS (
+                SELECT
+                  FROM pg_attribute a
+                 WHERE a.attrelid = o.oid AND a.attname = 'id' AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1]))))
+     UNION ALL
+    -- The bits of tgtype are: for each row, BEFORE, INSERT. The relay's own triggers call functions of its schema.
+    SELECT 'own trigger', quote_ident(t.tgname)
+      FROM relay_table o
+      JOIN pg_trigger t ON t.tgrelid = o.oid
+      JOIN pg_proc p ON p.oid = t.tgfoid
+     WHERE o.name = 'job' AND t.tgtype & 7 = 7 AND t.tgenabled <> 'D'
+       AND NOT (p.pronamespace = to_regnamespace('outbox')
+                AND p.proname IN ('accept_only_defaults', 'normalise', 'refuse', 'reserve_topics', 'route', 'wake'))
+     UNION ALL
+    SELECT 'cascade', quote_ident(k.conname)
+      FROM relay_table o
+      JOIN pg_constraint k ON k.conrelid = o.oid
+     WHERE o.name = 'job' AND k.contype = 'f' AND k.confdeltype = 'c'
+),
 read_only AS (
     SELECT s.setrole, s.setdatabase, c.setting ~ '=(on|true|yes|1)$' AS is_on
       FROM pg_db_role_setting s
@@ -49,8 +78,8 @@ SELECT f.kind, f.on_table, f.name, f.stops
   FROM (SELECT 'missing' AS kind, w.name AS on_table, w.what AS name, true AS stops
           FROM (VALUES ('job', 'table'), ('destination', 'table'), ('attempt', 'table'), ('operation', 'table'),
                        ('sample', 'table'), ('replica', 'table'), ('replay', 'table'), ('replay_job', 'table'),
-                       ('backfill', 'table'), ('traffic', 'table'), ('idle', 'sequence'), ('job_id_seq', 'sequence'),
-                       ('operation_id_seq', 'sequence')) AS w (name, what)
+                       ('backfill', 'table'), ('traffic', 'table'), ('routing_failure', 'table'), ('idle', 'sequence'),
+                       ('job_id_seq', 'sequence'), ('operation_id_seq', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)
          UNION ALL
@@ -72,6 +101,9 @@ SELECT f.kind, f.on_table, f.name, f.stops
           FROM relay_table o
           JOIN pg_inherits i ON i.inhparent = o.oid
          UNION ALL
+        SELECT a.kind, 'job', a.name, false
+          FROM addition a
+         UNION ALL
         SELECT 'role', '', w.name, false
           FROM unnest('{outbox_producer,outbox_reader,outbox_relay}'::text[]) AS w (name)
          WHERE w.name NOT IN (SELECT r.rolname FROM pg_roles r)
@@ -79,7 +111,8 @@ SELECT f.kind, f.on_table, f.name, f.stops
         SELECT 'trigger', o.name, t.tgname::text, false
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid
-         WHERE t.tgname IN ('job_normalise', 'job_route', 'job_wake', 'attempt_forget') AND t.tgenabled NOT IN ('O', 'A')
+         WHERE t.tgname IN ('job_accepts_only_defaults', 'job_normalise', 'job_route', 'job_wake', 'attempt_forget')
+           AND t.tgenabled NOT IN ('O', 'A')
          UNION ALL
         SELECT 'read-only', '',
                format('ALTER %%s%%s RESET default_transaction_read_only',

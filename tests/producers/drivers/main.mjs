@@ -1,9 +1,11 @@
-// Runs the scenario with page.mjs: `node main.mjs pg` or `node main.mjs knex`.
+// Runs the scenario with page.mjs: `node main.mjs pg`, or `knex`, `drizzle` or `sequelize`.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { context, propagation, ROOT_CONTEXT, trace } from "@opentelemetry/api";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
+import { drizzle } from "drizzle-orm/node-postgres";
 import Knex from "knex";
 import pg from "pg";
+import { Sequelize } from "sequelize";
 import * as page from "./page.mjs";
 
 const active = new AsyncLocalStorage();
@@ -23,7 +25,7 @@ async function refused(work) {
   try {
     await work();
   } catch (error) {
-    if (error.message.includes("refused at COMMIT")) return;
+    if ((error.cause ?? error).message.includes("refused at COMMIT")) return;
     throw error;
   }
   throw new Error("order 13 was paid");
@@ -36,6 +38,21 @@ if (process.argv[2] === "pg") {
   await refused(() => page.pay(pool, 13, "19.99"));
   await page.create(pool, created);
   await pool.end();
+} else if (process.argv[2] === "drizzle") {
+  const db = drizzle(new pg.Pool({ max: 1 }));
+  console.log(await inSpan(() => page.payWithDrizzle(db, 42, "19.99", page.currentTraceparent())));
+  await refused(() => page.payWithDrizzle(db, 13, "19.99"));
+  await page.createWithDrizzle(db, created);
+  await db.$client.end();
+} else if (process.argv[2] === "sequelize") {
+  const { PGDATABASE, PGUSER, PGHOST: host, PGPORT: port } = process.env;
+  const sequelize = new Sequelize(PGDATABASE, PGUSER, "", { dialect: "postgres", host, port, logging: false });
+  console.warn = () => {}; // Sequelize warns of the COMMIT that the scenario makes fail.
+  page.defineModels(sequelize);
+  console.log(await inSpan(() => page.payWithSequelize(sequelize, 42, "19.99", page.currentTraceparent())));
+  await refused(() => page.payWithSequelize(sequelize, 13, "19.99"));
+  await page.createWithSequelize(sequelize, created);
+  await sequelize.close();
 } else {
   const knex = Knex({ client: "pg", connection: {} });
   console.log(await inSpan(() => page.payWithKnex(knex, 42, "19.99", page.currentTraceparent())));

@@ -1,0 +1,88 @@
+"""The SQL that applies migrations to a database in use: their locks, their files, and what the files lack.
+
+A released file is never edited. So what it needs on a database with rows and producers is added here, for
+`relay migrate` and for the script of `relay migrate --sql` alike.
+"""
+
+import re
+from collections.abc import Sequence
+
+from psycopg import sql
+
+from relay.database.migration import Migration, migrations
+from relay.database.pool import SQL
+from relay.errors import SchemaError
+
+CREATE_SCHEMA = b"CREATE SCHEMA IF NOT EXISTS outbox;"
+CREATE_TABLE = b"""
+CREATE TABLE IF NOT EXISTS outbox.migration (
+    version              integer     NOT NULL,
+    name                 text        NOT NULL,
+    checksum             text        NOT NULL,
+    old_replicas_may_run boolean     NOT NULL,
+    applied_at           timestamptz NOT NULL DEFAULT now(),
+    CONSTRAINT migration_pkey PRIMARY KEY (version)
+);
+"""
+#: This migration refuses infinite times, so finite_times.sql runs before it.
+NEEDS_FINITE_TIMES = "0011_times"
+# The first migration refuses topics that producers of schema 9 may use, and the second one allows them again. So the
+# second one also runs in the transaction of the first, and no producer is refused in between. It can run twice.
+_CORRECTED_BY = {"0021_events": "0033_event_topics"}
+
+_RECORD = sql.SQL(
+    "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
+)
+_NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}")
+# The statements that take a lock for which writers wait. A test compares the result with pg_locks for each migration.
+_LOCKING = re.compile(
+    r"\bALTER TABLE outbox\.(\w+)\b(?! VALIDATE CONSTRAINT)"
+    r"|\b(?:CREATE|REPLACE|DROP) TRIGGER [^;]*?\bON outbox\.(\w+)"
+    r"|\bCREATE (?:UNIQUE )?INDEX (?!CONCURRENTLY)\w+ ON outbox\.(\w+)"
+)
+
+
+def record(migration: Migration) -> sql.Composed:
+    """Returns the statement that records a migration as applied."""
+    return _RECORD.format(migration.version, migration.name, migration.checksum, migration.old_replicas_may_run)
+
+
+def tables_to_lock(some: Sequence[Migration]) -> set[str]:
+    """Returns the tables that these migrations close to writers. Some of them may not exist yet."""
+    return {"".join(names) for each in some for names in _LOCKING.findall(each.sql.decode())}
+
+
+def locks(some: Sequence[Migration]) -> list[bytes]:
+    """Returns the statements that take the locks of these migrations, at the start of their transaction."""
+    tables = tables_to_lock(some)
+    if not tables:
+        return []
+    # Producers read outbox.destination inside their INSERT, so they must be kept out of outbox.job first.
+    if "destination" in tables:
+        tables.add("job")
+    return [_NAME_TABLES.format(",".join(sorted(tables))).as_bytes(), SQL["lock_tables"]]
+
+
+def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[Migration]:
+    """Returns the migrations whose files run in the transaction of `migration`, on the way to `wanted`."""
+    return [migration, *(each for each in wanted if each.name == _CORRECTED_BY.get(migration.name))]
+
+
+def script(after: int = 0) -> str:
+    """Returns the migrations after number `after` as one SQL script, for another tool to run in a transaction.
+
+    The script also records each of them in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError if
+    there is none.
+    """
+    wanted = [m for m in migrations() if m.version > after]
+    if not wanted:
+        raise SchemaError(f"no migration after {after}: this version's last is {migrations()[-1].name}")
+    # With this setting off, as a role may have it, a backslash in a pattern would mean something else.
+    parts = [b"SET LOCAL standard_conforming_strings = on;"]
+    parts += [each.strip() + b";" for each in locks(wanted)] if after else [CREATE_SCHEMA + CREATE_TABLE.rstrip()]
+    for migration in wanted:
+        parts.append(record(migration).as_bytes() + b";")
+        if after and migration.name == NEEDS_FINITE_TIMES:
+            parts.append(SQL["finite_times"].strip() + b";")
+        parts.append(migration.sql.strip())
+    return b"\n\n".join(parts).decode() + "\n"

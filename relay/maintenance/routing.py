@@ -1,0 +1,37 @@
+"""Routes the jobs whose routing failed during their INSERT. Any replica may do it for all of them."""
+
+import logging
+import math
+import time
+
+from relay.database.pool import Database
+from relay.telemetry import event
+
+# Each job can become one row for each subscriber of its topic.
+_WIDTH = 200
+# An open transaction may have inserted another job behind one that was just routed. The entity's jobs are routed by
+# their INSERT again only when none waits any more, so the loop keeps looking for this long, and this often.
+_WATCH_S = 5.0
+_WATCH_POLL_S = 0.1
+# Between two looks at jobs that a lock or a backfill holds.
+_HELD_POLL_S = 1.0
+
+
+class Router:
+    """Its loop sleeps until a beat sees such jobs, so an idle replica sends no statement for them."""
+
+    def __init__(self, database: Database, *, actor: str) -> None:
+        self._database = database
+        self._actor = actor
+        self._found_s = -math.inf
+
+    async def step(self) -> float:
+        """Routes the oldest of these jobs; returns the seconds until the next step."""
+        parameters = {"width": _WIDTH, "actor": self._actor}
+        [[(found, resolved, routed, _woken)]] = await self._database.transact(("route_failed", parameters))
+        if routed:
+            event(logging.WARNING, "jobs_routed_late", jobs=len(routed), first=routed[0], last=routed[-1])
+        if found:
+            self._found_s = time.monotonic()
+            return 0.0 if resolved else _HELD_POLL_S
+        return _WATCH_POLL_S if time.monotonic() - self._found_s < _WATCH_S else math.inf
