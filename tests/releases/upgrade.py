@@ -82,9 +82,9 @@ async def test_a_release_is_migrated_under_load(
 ):
     release = await asyncio.to_thread(installed, commit)
     old = Installation(sandbox, tmp_path, new_database, python=str(release / ".venv" / "bin" / "python"))
-    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
+    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
     old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
-    assert [(await old.command(verb)).code for verb in ("migrate", "sync")] == [0, 0]
+    assert (await old.command("migrate")).code == 0
 
     async def more_are_delivered():
         await receiver.wait_for(len(receiver.answered) + 60)
@@ -96,6 +96,7 @@ async def test_a_release_is_migrated_under_load(
         columns = {table: await column(connection, names, f"outbox.{table}") for table in STORED}
         before = await stored_rows(connection, columns)
 
+        assert (await old.command("sync")).code == 0
         replicas = await old.start_two()
         producers = Producers(new_database, TOPICS[schema])
         async with asyncio.TaskGroup() as group:

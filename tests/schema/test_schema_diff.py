@@ -48,7 +48,7 @@ CHANGES = [
     ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route", "not enabled for every session"),
     ("ALTER TABLE outbox.attempt SET UNLOGGED", "table attempt is `unlogged`, not `permanent`"),
     ("ALTER SEQUENCE outbox.job_id_seq CACHE 100", "cache 100"),
-    ("GRANT UPDATE (status) ON outbox.job TO outbox_producer", "grant to outbox_producer on job.status is `INSERT, UPDATE`"),
+    ("GRANT UPDATE (status) ON outbox.job TO outbox_producer", "outbox_producer on job.status is `INSERT, UPDATE`"),
     ("REVOKE UPDATE ON outbox.job FROM outbox_relay", "grant to outbox_relay on job is `DELETE, SELECT`, not"),
     ("GRANT EXECUTE ON FUNCTION outbox.route() TO PUBLIC", "grant to PUBLIC on outbox.route() is not"),
     ("REVOKE USAGE ON SCHEMA outbox FROM outbox_reader", "grant to outbox_reader on outbox is missing: USAGE"),
