@@ -14,6 +14,9 @@ READY := .venv/.ready
 DEMO := .venv/.demo
 SITE := .venv/.site
 
+# The tests start the relay hundreds of times, and each start would compile it again.
+unexport PYTHONDONTWRITEBYTECODE
+
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
