@@ -86,6 +86,8 @@ async def list_jobs(
     if key is not None:
         [[(ids, found_all)]] = await database.transact(("find", {"key": key, "cap": reach, "most": MOST}))
         walk = "ids"
+    elif selection.ids:
+        walk, ids = "ids", list(selection.ids)
     scan = {
         **selection.filters, "since": since, "until": until, "error": selection.error, "status": status,
         "by_end": False, "walk": walk, "ids": ids, "most": PAYLOADS if payload else most,

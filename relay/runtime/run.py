@@ -184,12 +184,22 @@ async def _dashboard(replica: Replica, settings: Settings, locked_by: str) -> As
         return
     from relay.web.admin.access import SignOn  # noqa: PLC0415
     from relay.web.admin.app import mount  # noqa: PLC0415
+    from relay.web.admin.local import LocalState  # noqa: PLC0415
     from relay.web.admin.service import AdminService  # noqa: PLC0415
 
     web, on_event_lost = settings.web, lambda why: _report_lost_event(replica, why)
-    async with _database(settings, "relay web", on_event_lost=on_event_lost, pool_size=2) as database:
+    sources = replica.sources()
+    local = LocalState(sources.tally, sources.slots)
+    async with (
+        _database(settings, "relay web", on_event_lost=on_event_lost, pool_size=2) as database,
+        local.recording(),
+    ):
         service = AdminService(
-            database, replica=locked_by, destinations=replica.destinations, viewer_payloads=web.viewer_payloads
+            database,
+            replica=locked_by,
+            destinations=replica.destinations,
+            local=local,
+            viewer_payloads=web.viewer_payloads,
         )
         yield [mount(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies))]
 

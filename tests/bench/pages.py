@@ -46,6 +46,8 @@ PATHS = {
     "replays": "/admin/replays",
     "replay of 100,000 jobs": "/admin/replays/new?destination=plain&limit=100000",
     "operations": "/admin/operations",
+    "API: a dead job": "/admin/api/v1/jobs/{dead}",
+    "API: an id as the key": "/admin/api/v1/jobs?key={hot}",
 }
 _BUFFERS = "SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database()"
 _IDS = {
@@ -75,7 +77,7 @@ async def _buffers(dsn: str, path: str) -> float:
     async with site(dsn) as found, found.browser() as browser:
         await log_in(browser, TOKENS["admin"])
         for _ in range(REQUESTS):
-            answer = await browser.get(path, timeout=60)
+            answer = await browser.get(path, headers={"Authorization": f"Bearer {TOKENS['admin']}"}, timeout=60)
             assert answer.status_code in {200, 409}, answer.text
     while await _one(dsn, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'relay web'"):
         await asyncio.sleep(0.01)

@@ -8,9 +8,11 @@ import httpx
 
 from relay.database.pool import Database
 from relay.model.destination import Destination, RetryPolicy, Role
+from relay.telemetry.tally import Tally
 from relay.web.admin.access import SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.guard import FORM_TOKEN
+from relay.web.admin.local import LocalState
 from relay.web.admin.service import AdminService
 from relay.web.server import serve
 
@@ -25,6 +27,7 @@ class Site:
     """The origin of the dashboard, and the destinations that its replica has configured."""
 
     origin: str = ""
+    tally: Tally = field(default_factory=lambda: Tally(["billing", "search"]))
     destinations: dict[str, Destination] = field(
         default_factory=lambda: {
             name: Destination(name, "http://127.0.0.1:9/", retry=RetryPolicy(max_attempts=3))
@@ -51,6 +54,7 @@ async def site(dsn: str, *, viewer_payloads: bool = True, sign_on: SignOn | None
             connections,
             replica="relay-0-5e1f00d5",
             destinations=found.destinations,
+            local=LocalState(found.tally, list),
             viewer_payloads=viewer_payloads,
         )
         async with serve([mount(service, TOKENS, sign_on or SignOn())], host="127.0.0.1", port=0) as port:

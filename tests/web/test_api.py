@@ -13,7 +13,7 @@ from relay.web.admin.openapi import document
 from tests.conftest import Connection
 from tests.web.seed import MARKUP, Seeded, one, record_traffic
 from tests.web.site import TOKENS, Site
-from tests.web.test_authorisation import API, Asked
+from tests.web.test_authorisation import API
 
 DOCUMENT = document()
 
@@ -73,6 +73,7 @@ async def test_every_response_matches_the_document(
         ("GET", "v1/dead?limit=2", None),
         ("GET", "v1/jobs", None),
         ("GET", "v1/jobs?key=dead-1", None),
+        ("GET", f"v1/jobs?key={seeded.done}", None),
         ("GET", "v1/jobs?status=dead&destination=billing&limit=2", None),
         *(("GET", f"v1/jobs/{job_id}", None) for job_id in ids),
         ("POST", "v1/dead/redrive", {"ids": ids, "dry_run": True, "force": True, "delivered": True}),
@@ -123,7 +124,6 @@ REFUSED: list[tuple[str, str, Any, int]] = [
     ("GET", "v1/dead?error=%00", None, 400),
     ("GET", "v1/dead?limit=101", None, 400),
     ("GET", "v1/dead?destinaton=billing", None, 400),
-    ("GET", "v1/dead?destination=billing&destination=search", None, 400),
     ("GET", "v1/dead?limit=0", None, 400),
     ("GET", "v1/dead?after=billing", None, 400),
     ("POST", "v1/dead/redrive", "text", 400),
@@ -157,29 +157,6 @@ async def test_an_invalid_request_is_refused_with_a_message(program: httpx.Async
         answer = await program.request(method, f"/admin/api/{path}", content=json.dumps(body))
         assert (path, body, answer.status_code) == (path, body, status), answer.text
         assert answer.json()["error"]
-
-
-@pytest.mark.parametrize("asked", API, ids=lambda each: f"{each.method} {each.path}")
-async def test_a_query_accepts_exactly_the_documented_parameters(program: httpx.AsyncClient, asked: Asked) -> None:
-    path = asked.example.partition("?")[0]
-    operation = DOCUMENT["paths"][asked.path.removeprefix("/admin/api")][asked.method.lower()]
-    known = [each for each in map(_parameter, operation.get("parameters", ())) if each["in"] == "query"]
-    good = {
-        each["name"]: {"limit": "3", "since": "2h", "until": "1h", "after": "a:1"}.get(each["name"], "a")
-        for each in known
-    }
-    refused = await program.request(asked.method, path, params={**good, "destinaton": "billing"}, json={})
-    assert (refused.status_code, refused.json()["error"]) == (
-        400, f"unknown parameter: destinaton; accepted parameters: {', '.join(sorted(good)) or 'none'}",
-    )  # fmt: skip
-    taken = await program.request(asked.method, path, params=good, json={})
-    assert "unknown" not in taken.json().get("error", "")
-
-
-def _parameter(given: dict[str, Any]) -> dict[str, Any]:
-    """Returns a parameter, after resolving its reference."""
-    found = DOCUMENT["components"]["parameters"][given["$ref"].rpartition("/")[2]] if "$ref" in given else given
-    return dict(found)
 
 
 @pytest.mark.parametrize("body", [b"[" * 50_000, b'{"ids": ' + b"9" * 5_000 + b"}", b"\xff", b"[]"], ids=len)
@@ -228,6 +205,23 @@ async def test_a_payload_that_is_not_text_is_returned_in_base64(program: httpx.A
     assert (text["text"], text["base64"]) == (MARKUP, None)
     binary = (await program.get(f"/admin/api/v1/jobs/{seeded.binary}")).json()["shown"]["content"]
     assert (binary["text"], binary["base64"], binary["headers"]) == (None, "AP8Q", {"X-Label": "<b>bold</b>"})
+
+
+async def test_a_response_has_no_character_that_a_terminal_interprets(
+    program: httpx.AsyncClient, connection: Connection
+) -> None:
+    text = "a\x7f\x9b31m\u202e\u2066\u2028\U000e0041z"
+    [job] = await one(
+        connection,
+        "INSERT INTO outbox.job (topic, destination, body, content_type) VALUES ('t', 'billing', %s, 'text/plain')"
+        " RETURNING id",
+        text.encode(),
+    )
+    shown = await program.get(f"/admin/api/v1/jobs/{job}")
+    refused = await program.post("/admin/api/v1/route", content=json.dumps({text + "\ud800": 1}))
+    assert shown.json()["shown"]["content"]["text"] == text
+    assert refused.json() == {"error": f"unknown field: {text}\ud800"}
+    assert (shown.text + refused.text).isprintable()
 
 
 async def test_a_run_at_beyond_pythons_range_is_returned(program: httpx.AsyncClient, connection: Connection) -> None:

@@ -198,12 +198,9 @@ async def test_unrouted_jobs_are_routed_after_a_preview(
         ("/admin/dead/redrive", 400, "no job is selected"),
         ("/admin/jobs?q=nothing", 409, "no job has the id or idempotency key"),
         ("/admin/jobs?cursor=abc", 400, "cursor: this is not the cursor of a page"),
-        ("/admin/dead?destinaton=billing", 400, "unknown parameter: destinaton; accepted parameters: after, "),
-        ("/admin/dead?topic=a&topic=b", 400, "topic: given more than once"),
+        ("/admin/dead?destinaton=billing", 400, "unknown parameter: destinaton; did you mean destination?"),
         ("/admin/dead/redrive?all=1&destinaton=billing", 400, "unknown parameter: destinaton"),
         ("/admin/dead/discard?all=1&destinaton=billing", 400, "unknown parameter: destinaton"),
-        ("/admin/jobs?id=a", 400, "unknown parameter: id; accepted parameters: cursor, "),
-        ("/admin/operations?destination=billing", 400, "unknown parameter: destination; accepted parameters: none"),
     ],
 )
 async def test_an_error_page_explains_the_error(admin: httpx.AsyncClient, path: str, status: int, says: str) -> None:

@@ -44,10 +44,16 @@ async def test_a_replica_shows_its_deliveries(installation: Installation, connec
         headers = {"Authorization": f"Bearer {TOKENS['viewer']}"}
         async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}/admin/api/v1", headers=headers) as program:
             status = (await program.get("/status")).json()
+            traffic = (await program.get("/traffic?destination=billing")).json()
     destinations = {each["status"]["name"]: each for each in status["destinations"]}
     assert status["here"] == started["replica"]
     assert destinations["billing"]["status"]["condition"]["breaker"] == "closed"
     assert destinations["closed"]["status"]["condition"]["breaker"] in {"open", "half_open"}
+    assert (destinations["billing"]["breaker"], destinations["billing"]["success_ratio"]) == ("closed", 1)
+    assert destinations["closed"]["breaker"] in {"open", "half_open"}
+    assert destinations["closed"]["success_ratio"] == 0
+    assert traffic["replica"] == started["replica"]
+    assert sum(minute["delivered"] for minute in traffic["minutes"]) == 20
     assert await replica.stop() == 0
     # What was delivered since the last sample is written at the end.
     cursor = await connection.execute("SELECT sum(delivered) FROM outbox.traffic WHERE step = 'hour'")

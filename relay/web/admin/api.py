@@ -15,6 +15,7 @@ from starlette.routing import Route
 
 from relay.model.destination import Role
 from relay.operator.traffic import PERIODS
+from relay.web.admin import deprecated
 from relay.web.admin.access import actor
 from relay.web.admin.guard import ApiHandler, Guard, body
 from relay.web.admin.openapi import document, outline
@@ -29,6 +30,7 @@ from relay.web.admin.params import (
     selection,
     text,
 )
+from relay.web.admin.query import refuse_unknown, resembling
 from relay.web.admin.service import CHANGES, MOST_AT_ONCE, AdminService, Verb
 
 T = TypeVar("T")
@@ -39,18 +41,23 @@ _FIELDS = {
     *("ids", "destination", "topic", "entity", "since", "until", "limit", "rate"),
     *("dry_run", "force", "delivered", "reset_attempts", "discard", "now", "for", "why", "by"),
 }
+# The fields that limit a change. If one of them were ignored in the query, more would change than was asked for.
+_LIMITING = ("dry_run", "destination", "topic", "entity", "since", "until", "limit", "for")
 _NAME = re.compile(r"[^\x00-\x1f\x7f]{0,80}")
 # PostgreSQL cannot store NUL characters or surrogates.
 _TEXT = re.compile(r"[^\0\ud800-\udfff]{0,1000}", re.DOTALL)
 
 
 class ApiResponse(JSONResponse):
-    """Returns a dataclass or plain JSON data, with times in ISO 8601 (UTC)."""
+    """Returns a dataclass or plain JSON data, with times in ISO 8601 (UTC).
+
+    The JSON is ASCII, so that a terminal that shows it interprets no character of a payload or a response.
+    """
 
     def render(self, content: Any) -> bytes:
         """Implements the interface of starlette."""
         plain = dataclasses.asdict(content) if dataclasses.is_dataclass(content) else content  # type: ignore[arg-type]
-        return json.dumps(plain, default=_plain, ensure_ascii=False).encode()
+        return json.dumps(plain, default=_plain).encode()
 
 
 def _plain(value: object) -> object:
@@ -110,6 +117,10 @@ def change(handler: ChangeHandler) -> ApiHandler:
             raise HTTPException(400, "the body is not a JSON object")
         if unknown := sorted(fields.keys() - _FIELDS):
             raise HTTPException(400, f"unknown field: {', '.join(unknown)}")
+        if found := resembling(request.query_params, (), _LIMITING):
+            raise HTTPException(400, f"unknown parameter: {found[0]}; {found[1]} belongs in the JSON body")
+        if not request.path_params and "ids" not in fields:
+            refuse_unknown(request.query_params, ())
         return await handler(request, Body(fields, role, request.state.user))
 
     return answer
@@ -154,13 +165,14 @@ class Api:
 
     async def status(self, _: Request, __: Role) -> Response:
         """Returns a snapshot of the outbox."""
-        return ApiResponse(await self._service.overview())
+        return ApiResponse(deprecated.status(self._service, await self._service.overview()))
 
     async def traffic(self, request: Request, _: Role) -> Response:
         """Returns what all replicas did in a period."""
         query = request.query_params
-        period = chosen(query, "period", PERIODS) or "1h"
-        return ApiResponse({"steps": await self._service.traffic(period, text(query, "destination"))})
+        period, destination = chosen(query, "period", PERIODS) or "1h", text(query, "destination")
+        steps = await self._service.traffic(period, destination)
+        return ApiResponse({"steps": steps, **deprecated.traffic(self._service, destination)})
 
     async def dead(self, request: Request, _: Role) -> Response:
         """Returns a page of dead letters."""
@@ -173,12 +185,16 @@ class Api:
         """Returns a page of jobs in any status."""
         query = request.query_params
         most = number(query.get("limit", "50"), "limit", _LARGEST_PAGE)
-        filters = filters_in(query, JOB_FILTERS)
-        return ApiResponse(await self._service.jobs(filters, role, after=cursor(query), most=most))
+        filters, after = filters_in(query, JOB_FILTERS), cursor(query)
+        page = await self._service.jobs(filters, role, after=after, most=most)
+        if filters.keys() == {"key"} and after is None:
+            page = await deprecated.or_by_id(self._service, page, filters["key"])
+        return ApiResponse(await deprecated.jobs(self._service, page) if "key" in filters else page)
 
     async def job(self, request: Request, role: Role) -> Response:
         """Returns one job."""
-        return ApiResponse(await self._service.job(number(request.path_params["id"], "id"), role))
+        view = await self._service.job(number(request.path_params["id"], "id"), role)
+        return ApiResponse(await deprecated.job(self._service, view))
 
     async def operations(self, request: Request, _: Role) -> Response:
         """Returns the newest entries of the audit log."""

@@ -11,6 +11,7 @@ from relay.operator.dead_letters import DeadLetters
 from relay.web.admin.access import Session
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import FILTERS, JOB_FILTERS, filters_in, number, text
+from relay.web.admin.query import refuse_unknown
 from relay.web.admin.service import CHANGES, MOST_AT_ONCE, AdminService, Verb
 from relay.web.admin.templating import Pages, Templating, report_text
 
@@ -19,10 +20,9 @@ def page_routes(service: AdminService, guard: Guard, templating: Templating) -> 
     """Returns the routes of the pages, below /admin."""
     pages = ChangePages(service, guard, templating)
     routes = [guard.get("/route", pages.preview_route, "admin", ("topic",)), guard.post("/route", pages.route)]
-    for verb, (path, kind, _, options) in CHANGES.items():
-        query = (*(FILTERS if kind is DeadLetters else JOB_FILTERS), *options, "id", "all")
+    for verb, (path, *_) in CHANGES.items():
         routes += [
-            guard.get(path, partial(pages.preview, verb), "admin", query),
+            guard.get(path, partial(pages.preview, verb), "admin", _parameters(verb)),
             guard.post(path, partial(pages.change, verb)),
         ]
     return routes
@@ -36,10 +36,12 @@ class ChangePages(Pages):
         query = request.query_params
         filters, destination, more = filters_in(query, JOB_FILTERS), None, False
         if query.get("all") == "1":
+            refuse_unknown(query, _parameters(verb))
             ids, more = await self._service.matching(verb, filters, session.role)
-        else:
-            ids, destination = _ids(query.getlist("id")), filters.pop("destination", None)
-            if filters or bool(ids) == bool(destination):
+        elif not (ids := _ids(query.getlist("id"))):
+            refuse_unknown(query, _parameters(verb))
+            destination = filters.pop("destination", None)
+            if filters or not destination:
                 raise HTTPException(400, "no job is selected; go back and select at least one")
         which = destination or ids
         options = {name: True for name in CHANGES[verb].options if query.get(name) == "1"}
@@ -68,6 +70,7 @@ class ChangePages(Pages):
 
     async def preview_route(self, request: Request, session: Session) -> Response:
         """Shows the topics of the unrouted jobs, and who subscribes to them now."""
+        refuse_unknown(request.query_params, ("topic",))
         topic = text(request.query_params, "topic")
         routed = await self._service.route(topic, actor=session.actor, dry_run=True)
         return self._templating.page(session, "route.html", topic=topic, routed=routed)
@@ -78,6 +81,12 @@ class ChangePages(Pages):
         topic, why = given.get("topic") or None, given.get("why") or None
         routed = await self._service.route(topic, actor=session.actor, why=why)
         return self._templating.page(session, "route.html", topic=topic, routed=routed)
+
+
+def _parameters(verb: Verb) -> tuple[str, ...]:
+    """Returns the query parameters of a preview."""
+    change = CHANGES[verb]
+    return (*(FILTERS if change.kind is DeadLetters else JOB_FILTERS), *change.options, "id", "all")
 
 
 def _ids(given: list[str]) -> list[int]:

@@ -17,7 +17,7 @@ from relay.errors import RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
 from relay.web.admin.access import Access, Guesses, Session, SignOn, may
-from relay.web.admin.params import refuse_unknown
+from relay.web.admin.query import refuse_misspelt
 
 BASE = "/admin"
 COOKIE = "relay_session"
@@ -89,7 +89,7 @@ class Guard:
                 return RedirectResponse(f"{BASE}/login?{urlencode(wanted)}".rstrip("?"), 303)
             if not may(session.role, role):
                 raise HTTPException(403, "the viewer token is read-only")
-            refuse_unknown(request.query_params, query)
+            refuse_misspelt(request.query_params, query)
             return await handler(request, replace(session, user=self._user(request)))
 
         return self._answer_errors(answer)
@@ -118,7 +118,7 @@ class Guard:
                 raise HTTPException(401, "this token is not valid", {"WWW-Authenticate": "Bearer"})
             if not may(found, role):
                 raise HTTPException(403, "the viewer token is read-only")
-            refuse_unknown(request.query_params, query)
+            refuse_misspelt(request.query_params, query)
             request.state.user = self._user(request)
             return await handler(request, found)
 

@@ -19,12 +19,13 @@ from relay.operator.route import Routed
 from relay.operator.status import Forecast
 from relay.operator.traffic import Step
 from relay.rules.redrive import JobSummary, Report
+from relay.web.admin.local import Minute
 from relay.web.admin.service import JobView, Overview
 
 # The types that responses contain. Those of their fields are added.
 _TYPES = (
-    Cancelled, Forecast, JobPage, JobSummary, JobView, Operation, Overview, Pinged, PingRequest, Plan, Replay, Report,
-    Routed, Step,
+    Cancelled, Forecast, JobPage, JobSummary, JobView, Minute, Operation, Overview, Pinged, PingRequest, Plan, Replay,
+    Report, Routed, Step,
 )  # fmt: skip
 _SCHEMA = "#/components/schemas/{model}"
 
@@ -66,6 +67,9 @@ def document() -> dict[str, Any]:
         ref_template=_SCHEMA,
     )
     found["components"]["schemas"] = schemas["$defs"]
+    for name, added in found.pop("adds").items():
+        schemas["$defs"][name]["properties"] |= added["properties"]
+        schemas["$defs"][name]["required"] += added.get("required", ())
     for item in found["paths"].values():
         for method, operation in item.items():
             returns, takes = operation.pop("returns"), operation.pop("takes", None)

@@ -1,5 +1,6 @@
 # Each operation has only what is specific to it. `takes` is the schema of its JSON body, `returns` that of its response,
-# or the name of a type in the code. relay/web/admin/openapi.py completes the document.
+# or the name of a type in the code. `adds` has the keys that responses have in addition to the fields of such a type.
+# relay/web/admin/openapi.py completes the document.
 openapi: 3.1.0
 info:
   title: Relay admin API
@@ -8,7 +9,10 @@ info:
   description: >-
     Disabled unless `web.admin_token` or `web.viewer_token` is set. Counts stop at `cap`: a count of `cap` means "or
     more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all replicas unless described as
-    those of the answering replica. Unknown and repeated query parameters are refused with 400.
+    those of the answering replica. Unknown query parameters are ignored, and of a repeated one the last counts. These
+    are refused with 400, unless the name begins with `_`: a misspelling of a known parameter; a field that limits a
+    change, such as `dry_run`, in the query instead of the body; and any parameter of a change that names neither `ids`
+    nor one thing in its path.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
   - url: /admin/api
@@ -43,8 +47,19 @@ paths:
           description: The last hour by minutes, or 24 hours or 7 days by hours.
           schema: {enum: [1h, 24h, 7d], default: 1h}
       returns:
-        required: [steps]
-        properties: {steps: {type: array, minItems: 24, maxItems: 168, items: {$ref: '#/components/schemas/Step'}}}
+        required: [steps, replica, minutes]
+        properties:
+          steps: {type: array, minItems: 24, maxItems: 168, items: {$ref: '#/components/schemas/Step'}}
+          replica: {deprecated: true, type: string, description: 'The answering replica. Use `here` of `/v1/status`.'}
+          minutes:
+            deprecated: true
+            description: >-
+              The last hour of the answering replica since its start, oldest first, whatever the `period` is. Use
+              `steps`, which covers all replicas.
+            type: array
+            minItems: 60
+            maxItems: 60
+            items: {$ref: '#/components/schemas/Minute'}
   /v1/dead:
     get:
       operationId: listDead
@@ -121,7 +136,8 @@ paths:
           in: query
           description: >-
             An idempotency key. It is searched among the newest 2,000 jobs, and 2,000 jobs in each status but done and
-            discarded; `complete` is false if there are more.
+            discarded; `complete` is false if there are more. Deprecated: if the search finds nothing, and neither
+            another filter nor `sort` is given, the job with this id is returned. Use `/v1/jobs/{id}` for that.
           schema: {type: string}
         - name: payload
           in: query
@@ -283,13 +299,48 @@ paths:
         required: [operations]
         properties: {operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}}
 
+adds:
+  DestinationView:
+    required: [breaker, success_ratio]
+    properties:
+      breaker:
+        deprecated: true
+        description: >-
+          The circuit breaker of the answering replica; null if that does not send to the destination. Use
+          `status.condition.breaker`, which covers all replicas.
+        enum: [closed, open, held, half_open, null]
+      success_ratio:
+        deprecated: true
+        description: >-
+          The share of the answering replica's attempts in the last hour that delivered; null without attempts. Use
+          `status.last_hour.success_ratio`, which covers all replicas.
+        type: [number, 'null']
+        minimum: 0
+        maximum: 1
+  JobView:
+    required: [history]
+    properties:
+      history:
+        deprecated: true
+        description: The newest 100 operations on the job, newest first. Use `shown.timeline`.
+        type: array
+        items: {$ref: '#/components/schemas/Operation'}
+  ListedJob:
+    properties:
+      holds_lane: &by_key
+        deprecated: true
+        description: 'Only in a search by `key`. Use the key of the same name in `/v1/jobs/{id}`.'
+        type: boolean
+      redrive: *by_key
+      behind: {<<: *by_key, type: [integer, 'null']}
+
 components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: 'The admin token; the viewer token is read-only.'}
   responses:
     Refused:
       description: >-
-        400 for an invalid request, including unknown parameters; 401 without a valid token; 403 for a change with the
+        400 for an invalid request, including misspelt parameters; 401 without a valid token; 403 for a change with the
         viewer token; 404 for a job that does not exist; 409 if the state of the outbox does not allow the operation;
         429 after too many wrong tokens; 503 while the database is unreachable.
       content:

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from starlette.datastructures import QueryParams
 from starlette.exceptions import HTTPException
 
 from relay.operator.bulk import IndexPosition, Selection
@@ -12,18 +11,7 @@ from relay.rules.times import parse_duration, parse_time
 
 FILTERS = ("destination", "topic", "entity", "since", "until", "error")
 JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort")
-# The parameters that a query may repeat.
-_REPEATABLE = {"id"}
 _LARGEST = 2**63 - 1
-
-
-def refuse_unknown(query: QueryParams, known: Collection[str]) -> None:
-    """Refuses unknown and repeated parameters. If a misspelt filter were ignored, every job would match."""
-    if unknown := sorted(query.keys() - set(known)):
-        accepted = ", ".join(sorted(known)) or "none"
-        raise HTTPException(400, f"unknown parameter: {', '.join(unknown)}; accepted parameters: {accepted}")
-    if repeated := [name for name in query if name not in _REPEATABLE and len(query.getlist(name)) > 1]:
-        raise HTTPException(400, f"{', '.join(repeated)}: given more than once")
 
 
 def text(given: Mapping[str, str], name: str) -> str | None:

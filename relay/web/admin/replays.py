@@ -16,10 +16,12 @@ from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse, Body, change
 from relay.web.admin.guard import BASE, Guard
 from relay.web.admin.params import filters_in, number, selection
+from relay.web.admin.query import refuse_unknown
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Pages, Templating
 
 _FILTERS = ("destination", "topic", "entity", "since", "until")
+_PARAMETERS = (*_FILTERS, "limit", "rate")
 _FASTEST = 100_000
 
 
@@ -39,7 +41,7 @@ def page_routes(service: AdminService, guard: Guard, templating: Templating) -> 
     pages = ReplayPages(service, guard, templating)
     return [
         guard.get("/replays", pages.list),
-        guard.get("/replays/new", pages.preview, "admin", (*_FILTERS, "limit", "rate")),
+        guard.get("/replays/new", pages.preview, "admin", _PARAMETERS),
         guard.post("/replays", pages.start),
         guard.get("/replays/{id}/stop", pages.preview_stop, "admin"),
         guard.post("/replays/{id}/stop", pages.stop),
@@ -48,7 +50,7 @@ def page_routes(service: AdminService, guard: Guard, templating: Templating) -> 
 
 def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
     """Returns the selected jobs and the rate per second."""
-    filters = filters_in(given, (*_FILTERS, "limit", "rate"))
+    filters = filters_in(given, _PARAMETERS)
     if "destination" not in filters:
         raise HTTPException(400, "destination is required: its delivered jobs are sent again")
     limit = number(filters["limit"], "limit") if "limit" in filters else None
@@ -96,6 +98,7 @@ class ReplayPages(Pages):
 
     async def preview(self, request: Request, session: Session) -> Response:
         """Shows what a replay would send, with the form that starts it."""
+        refuse_unknown(request.query_params, _PARAMETERS)
         chosen, rate = _asked(request.query_params)
         plan = await self._service.replays().plan(chosen)
         given = filters_in(request.query_params, (*_FILTERS, "limit"))

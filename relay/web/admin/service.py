@@ -14,7 +14,7 @@ from relay.operator.configured import DestinationView, configured
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import Cancelled, JobDetails, Jobs, without_responses
-from relay.operator.listing import SORTS, STATUSES, JobPage, list_jobs
+from relay.operator.listing import SORTS, STATUSES, JobPage, ListedJob, list_jobs
 from relay.operator.ping import Pinged, PingRequest, ping, record, request
 from relay.operator.registry import Destinations, Operation
 from relay.operator.replays import Replays
@@ -24,6 +24,7 @@ from relay.operator.status import LiveReplica, WaitingLane
 from relay.operator.tail import EndedAttempt, newest
 from relay.operator.traffic import Step, traffic
 from relay.rules.redrive import JobSummary, Report
+from relay.web.admin.local import LocalState
 from relay.web.admin.params import chosen, selection
 
 Verb = Literal["redrive", "discard", "retry", "cancel", "erase"]
@@ -87,10 +88,12 @@ class AdminService:
         *,
         replica: str,
         destinations: Mapping[str, Destination],
+        local: LocalState,
         viewer_payloads: bool = True,
     ) -> None:
         self._viewer_payloads = viewer_payloads
         self.replica = replica
+        self.local = local
         self._database = database
         self._destinations = destinations
 
@@ -147,13 +150,22 @@ class AdminService:
 
         Raises RelayError if no job matches.
         """
-        if key.isascii() and key.isdecimal() and len(key) < 19 and (found := await self._summaries([int(key)])):
-            return found
-        return await self._summaries(await self._jobs().find(key, reach=REACH))
+        return await self.summaries(_as_ids(key)) or await self.summaries(await self._jobs().find(key, reach=REACH))
+
+    async def listed_by_id(self, text: str) -> list[ListedJob]:
+        """Returns the job whose id is `text`, as lists have it; nothing if there is none."""
+        if not (ids := _as_ids(text)):
+            return []
+        return (await list_jobs(self._database, Selection(ids=tuple(ids)), most=1)).jobs
+
+    async def summaries(self, ids: Sequence[int]) -> list[JobSummary]:
+        """Returns the jobs with these ids, in any status."""
+        # A selection without ids would match every dead letter.
+        return await self._dead_letters().find(Selection(ids=tuple(ids))) if ids else []
 
     async def job(self, job_id: int, role: Role | None) -> JobView:
         """Returns one job. Raises HTTPException 404 if it does not exist."""
-        found = await self._summaries([job_id])
+        found = await self.summaries([job_id])
         if not found:
             raise HTTPException(404, f"there is no job {job_id}; retention deletes finished jobs")
         budgets = {name: each.retry.max_attempts for name, each in self._destinations.items()}
@@ -214,18 +226,20 @@ class AdminService:
         await record(self._database, pinged, actor=actor, why=why)
         return pinged
 
-    async def operations(self, destination: str | None = None) -> list[Operation]:
-        """Returns the newest OPERATIONS entries of the audit log, for one destination or for all."""
-        return await Destinations(self._database).operations(destination=destination, job_id=None, limit=OPERATIONS)
+    async def operations(self, destination: str | None = None, *, job_id: int | None = None) -> list[Operation]:
+        """Returns the newest OPERATIONS entries of the audit log: all, or those of a destination or a job."""
+        return await Destinations(self._database).operations(destination=destination, job_id=job_id, limit=OPERATIONS)
 
     def _shows_payloads(self, role: Role | None) -> bool:
         return self._viewer_payloads or role == "admin"
-
-    async def _summaries(self, ids: Sequence[int]) -> list[JobSummary]:
-        return await self._dead_letters().find(Selection(ids=tuple(ids)))
 
     def _dead_letters(self, actor: str = "") -> DeadLetters:
         return DeadLetters(self._database, actor=actor)
 
     def _jobs(self, actor: str = "") -> Jobs:
         return Jobs(self._database, actor=actor)
+
+
+def _as_ids(text: str) -> list[int]:
+    """Returns the id that a search text is; nothing if it is not one."""
+    return [int(text)] if text.isascii() and text.isdecimal() and len(text) < 19 else []
