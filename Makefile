@@ -114,8 +114,8 @@ receivers: $(READY) ## run the receivers in docs/receivers in every language, an
 catalog: $(READY) ## write schema/catalog.txt from the migrations
 	@$(BIN)/python -m tests.schema.snapshot
 
-browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium npm)
-	@$(BIN)/pytest tests/browser/stories.py
+browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
+	@$(BIN)/pytest tests/browser/stories.py tests/browser/proxied.py
 
 screenshots: $(READY) ## write docs/images/*.png
 	@$(BIN)/pytest tests/browser/screenshots.py

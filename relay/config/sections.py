@@ -6,7 +6,7 @@
 import socket
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
 
 from relay.config.dsn import current_dsn
 from relay.config.value_types import (
@@ -119,6 +119,16 @@ class RegistrySection(Section):
     """Number of the rollout. Increase it each time: a lower generation never overwrites a higher one."""
 
 
+_UrlPath = Annotated[
+    str,
+    matching(
+        r"(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)+/?",
+        "a path such as /relay/admin, without a host: each part begins with / and has only A-Z a-z 0-9 . _ ~ -",
+    ),
+    AfterValidator(lambda path: path.removesuffix("/")),
+]
+
+
 class WebSection(Section):
     """The replica's HTTP server: health checks, metrics and, if a token is set, the dashboard and API below /admin."""
 
@@ -133,6 +143,9 @@ class WebSection(Section):
     possible."""
     viewer_token: Reference | None = None
     """Token for read access to the dashboard and the API. Default: only `admin_token` gives access."""
+    admin_path: _UrlPath = "/admin"
+    """Path of the dashboard as browsers see it behind a reverse proxy, such as `/relay/admin`. Links, redirects and the
+    cookie use it. Requests are accepted below this path and below `/admin`, so the proxy may pass on either."""
     viewer_payloads: bool = True
     """Whether the viewer token shows payloads, headers and the receivers' responses."""
     trusted_user_header: HeaderName | None = None

@@ -183,7 +183,7 @@ async def _dashboard(replica: Replica, settings: Settings, locked_by: str) -> As
         yield []
         return
     from relay.web.admin.access import SignOn  # noqa: PLC0415
-    from relay.web.admin.app import mount  # noqa: PLC0415
+    from relay.web.admin.app import routes  # noqa: PLC0415
     from relay.web.admin.local import LocalState  # noqa: PLC0415
     from relay.web.admin.service import AdminService  # noqa: PLC0415
 
@@ -201,7 +201,7 @@ async def _dashboard(replica: Replica, settings: Settings, locked_by: str) -> As
             local=local,
             viewer_payloads=web.viewer_payloads,
         )
-        yield [mount(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies))]
+        yield routes(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)
 
 
 def reload_on_change(replica: Replica, sender: Sender, database: Database, configuration: Configuration) -> None:

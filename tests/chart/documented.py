@@ -82,3 +82,11 @@ def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
     assert (waits["metadata"]["query"], cpu["metadata"]["value"]) == ("SELECT outbox.longest_wait_s()", "700m")
     [secret] = one(rendered, "TriggerAuthentication")["spec"]["secretTargetRef"]
     assert (secret["name"], secret["key"]) == ("relay-database", "dsn")
+
+
+def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
+    values = yaml.safe_load(snippet(PAGE, "values admin"))
+    values["config"]["web"]["admin_path"] = "/relay"
+    rendered = engine.render(values | {"httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]}})
+    assert one(rendered, "Ingress")["spec"]["rules"][0]["http"]["paths"][0]["path"] == "/relay"
+    assert one(rendered, "HTTPRoute")["spec"]["rules"][0]["matches"][0]["path"]["value"] == "/relay"

@@ -6,6 +6,7 @@ from tests.config.conftest import Load, Refused
 
 TOPIC = "expected a topic (1 to 255 of A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _), prefix.* or *"
 PERCENT = "percent-encode characters of a password that are not letters or digits"
+PATH = "expected a path such as /relay/admin, without a host: each part begins with / and has only A-Z a-z 0-9 . _ ~ -"
 UNSIGNED = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n"
 
 
@@ -53,6 +54,8 @@ UNSIGNED = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n
         ("replica: {drain_s: 30.5}",
          "replica.drain_s: 30.5 s + 10 s must be at most replica.termination_grace_s, 40 s"),
         ("defaults: {deadline_s: 20}", "defaults.deadline_s: 20 s + 5 s must be less than replica.drain_s, 25 s"),
+        *((f"web: {{admin_path: '{path}'}}", f"web.admin_path: '{path}': {PATH}")
+          for path in ("relay", "/", "//a.example", "/a/..", "/a b", "/a;b", "/{a}")),
         ("web: {trusted_user_header: X-User}",
          "web.trusted_user_header: is accepted only from web.trusted_proxies, which is not set"),
         ("replica: {lease_s: 20}", "defaults.deadline_s: 15 s + 5 s must be less than replica.lease_s, 20 s"),

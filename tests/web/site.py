@@ -10,7 +10,7 @@ from relay.database.pool import Database
 from relay.model.destination import Destination, RetryPolicy, Role
 from relay.telemetry.tally import Tally
 from relay.web.admin.access import SignOn
-from relay.web.admin.app import mount
+from relay.web.admin.app import routes
 from relay.web.admin.guard import FORM_TOKEN
 from relay.web.admin.local import LocalState
 from relay.web.admin.service import AdminService
@@ -46,7 +46,9 @@ class Site:
 
 
 @contextlib.asynccontextmanager
-async def site(dsn: str, *, viewer_payloads: bool = True, sign_on: SignOn | None = None) -> AsyncIterator[Site]:
+async def site(
+    dsn: str, *, viewer_payloads: bool = True, sign_on: SignOn | None = None, base: str = "/admin"
+) -> AsyncIterator[Site]:
     """Serves the dashboard while the context is open."""
     found = Site()
     async with Database(dsn, name="relay web", pool_size=2) as connections:
@@ -57,7 +59,7 @@ async def site(dsn: str, *, viewer_payloads: bool = True, sign_on: SignOn | None
             local=LocalState(found.tally, list),
             viewer_payloads=viewer_payloads,
         )
-        async with serve([mount(service, TOKENS, sign_on or SignOn())], host="127.0.0.1", port=0) as port:
+        async with serve(routes(service, TOKENS, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:
             found.origin = f"http://127.0.0.1:{port}"
             yield found
 
@@ -67,8 +69,10 @@ def form_token(page: httpx.Response) -> str:
     return page.text.split(f'name="{FORM_TOKEN}" value="')[1].split('"')[0]
 
 
-async def log_in(browser: httpx.AsyncClient, token: str, *, name: str = "", wanted: str = "") -> httpx.Response:
+async def log_in(
+    browser: httpx.AsyncClient, token: str, *, name: str = "", wanted: str = "", base: str = "/admin"
+) -> httpx.Response:
     """Sends the login form. Returns the response without following redirects."""
-    shown = await browser.get("/admin/login", params={"next": wanted})
+    shown = await browser.get(f"{base}/login", params={"next": wanted})
     fields = {FORM_TOKEN: form_token(shown), "token": token, "name": name, "next": wanted}
-    return await browser.post("/admin/login", data=fields)
+    return await browser.post(f"{base}/login", data=fields)

@@ -29,7 +29,12 @@ async def test_a_replica_shows_its_deliveries(installation: Installation, connec
     async with Receiver() as receiver:
         installation.configure(
             {"billing": {"url": receiver.url()}, "closed": {"url": "http://127.0.0.1:9/"}},
-            web={"port": port, "admin_token": {"env": "ADMIN"}, "viewer_token": {"env": "VIEWER"}},
+            web={
+                "port": port,
+                "admin_path": "/relay/",
+                "admin_token": {"env": "ADMIN"},
+                "viewer_token": {"env": "VIEWER"},
+            },
         )
         assert (await installation.command("sync")).code == 0
         await connection.execute(
@@ -44,8 +49,10 @@ async def test_a_replica_shows_its_deliveries(installation: Installation, connec
         headers = {"Authorization": f"Bearer {TOKENS['viewer']}"}
         async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}/admin/api/v1", headers=headers) as program:
             status = (await program.get("/status")).json()
+            login = (await program.get(f"http://127.0.0.1:{port}/relay/")).headers["location"]
             traffic = (await program.get("/traffic?destination=billing")).json()
     destinations = {each["status"]["name"]: each for each in status["destinations"]}
+    assert login == "/relay/login?next=%2Frelay%2F"
     assert status["here"] == started["replica"]
     assert destinations["billing"]["status"]["condition"]["breaker"] == "closed"
     assert destinations["closed"]["status"]["condition"]["breaker"] in {"open", "half_open"}

@@ -1,6 +1,7 @@
 {{- if and (or .Values.ingress.enabled .Values.httpRoute.enabled) (not .Values.service.enabled) }}
 {{- fail "ingress.enabled and httpRoute.enabled need service.enabled" }}
 {{- end }}
+{{- $adminPath := (.Values.config.web).admin_path | default "/admin" }}
 {{- with .Values.ingress }}
 {{- if .enabled }}
 apiVersion: networking.k8s.io/v1
@@ -14,7 +15,7 @@ spec:
     - host: {{ required "ingress.enabled needs ingress.host" .host }}
       http:
         paths:
-          - path: /admin
+          - path: {{ $adminPath }}
             pathType: Prefix
             backend:
               service:
@@ -43,7 +44,7 @@ spec:
     - matches:
         - path:
             type: PathPrefix
-            value: /admin
+            value: {{ $adminPath }}
       backendRefs:
         - name: {{ include "relay.fullname" $ }}
           port: {{ $.Values.service.port | int }}

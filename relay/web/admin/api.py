@@ -128,7 +128,7 @@ def change(handler: ChangeHandler) -> ApiHandler:
 
 def routes(service: AdminService, guard: Guard) -> list[Route]:
     """Returns the routes of this module, below /admin/api. openapi.yaml has the query parameters of each."""
-    api, paths = Api(service), outline()["paths"]
+    api, paths = Api(service, guard.base), outline()["paths"]
     reads = {
         "/openapi.json": api.openapi,
         "/v1/status": api.status,
@@ -156,12 +156,13 @@ def routes(service: AdminService, guard: Guard) -> list[Route]:
 class Api:
     """The handlers. Reads get the role of the request's token, changes the body."""
 
-    def __init__(self, service: AdminService) -> None:
+    def __init__(self, service: AdminService, base: str) -> None:
         self._service = service
+        self._base = base
 
     async def openapi(self, _: Request, __: Role) -> Response:
         """Returns the OpenAPI document."""
-        return ApiResponse(document())
+        return ApiResponse({**document(), "servers": [{"url": f"{self._base}/api"}]})
 
     async def status(self, _: Request, __: Role) -> Response:
         """Returns a snapshot of the outbox."""

@@ -1,4 +1,4 @@
-"""Combines the dashboard and the API into one mount for the replica's HTTP server."""
+"""Combines the dashboard and the API into routes for the replica's HTTP server."""
 
 from collections.abc import Mapping
 from typing import cast
@@ -8,27 +8,33 @@ from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import Mount
+from starlette.routing import BaseRoute, Mount
 from starlette.staticfiles import StaticFiles
 
 from relay.model.destination import Role
 from relay.web.admin import api, changes, destinations, login, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
-from relay.web.admin.guard import BASE, Guard, SafeHeaders
+from relay.web.admin.guard import Guard, SafeHeaders
+from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating
 
 
-def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn) -> Mount:
-    """Returns everything below /admin. `tokens` has at least one token, by role."""
+def routes(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, base: str) -> list[BaseRoute]:
+    """Returns everything below /admin and below `base`, the path that browsers see."""
+    return below_both_paths(mount(service, tokens, sign_on, base).app, base)
+
+
+def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, base: str = ADMIN_PATH) -> Mount:
+    """Returns everything below `base`. `tokens` has at least one token, by role."""
     access = Access(tokens)
-    templating = Templating(access, service.replica)
+    templating = Templating(access, service.replica, base)
     guesses = Guesses()
-    guard = Guard(access, templating.explain, guesses, sign_on)
-    api_guard = Guard(access, api.explain, guesses, sign_on)
+    guard = Guard(access, templating.explain, guesses, sign_on, base)
+    api_guard = Guard(access, api.explain, guesses, sign_on, base)
 
     async def refused(request: Request, refusal: Exception) -> Response:
-        side = api_guard if request.url.path.startswith(f"{BASE}/api/") else guard
+        side = api_guard if request.url.path.startswith(f"{base}/api/") else guard
         return side.refuse(request, cast("HTTPException", refusal))
 
     application = Starlette(
@@ -49,7 +55,7 @@ def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn) ->
             *destinations.page_routes(service, guard, templating),
             *replays.page_routes(service, guard, templating),
         ],
-        middleware=[Middleware(SafeHeaders)],
+        middleware=[Middleware(SafeHeaders), Middleware(PublicPath, base)],
         exception_handlers={HTTPException: refused},
     )
-    return Mount(BASE, application)
+    return Mount(base, application)

@@ -5,12 +5,12 @@ from typing import Literal
 from urllib.parse import quote
 
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse, Body, change
-from relay.web.admin.guard import BASE, Guard
+from relay.web.admin.guard import Guard
 from relay.web.admin.params import duration_s
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Pages, Templating
@@ -91,7 +91,7 @@ class DestinationPages(Pages):
         given = await self._guard.form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
         await registry.pause(name, given.get("why") or _REASON, for_s=duration_s(given, "for"))
-        return _back(name)
+        return self._back(name)
 
     async def resume(self, request: Request, session: Session) -> Response:
         """Lets every replica send to a destination again."""
@@ -99,7 +99,7 @@ class DestinationPages(Pages):
         given = await self._guard.form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
         await registry.resume(name, now=given.get("now") == "1", why=given.get("why") or None)
-        return _back(name)
+        return self._back(name)
 
     async def preview_ping(self, request: Request, session: Session) -> Response:
         """Shows what a test delivery would send, with the form that sends it."""
@@ -114,6 +114,5 @@ class DestinationPages(Pages):
         pinged = await self._service.ping(name, actor=session.actor, why=given.get("why") or None)
         return self._templating.page(session, "ping.html", request=self._service.ping_request(name), pinged=pinged)
 
-
-def _back(name: str) -> Response:
-    return RedirectResponse(f"{BASE}/destinations/{quote(name, safe='')}", 303)
+    def _back(self, name: str) -> Response:
+        return self._guard.redirect(f"/destinations/{quote(name, safe='')}")

@@ -19,7 +19,6 @@ from relay.telemetry import event
 from relay.web.admin.access import Access, Guesses, Session, SignOn, may
 from relay.web.admin.query import refuse_misspelt
 
-BASE = "/admin"
 COOKIE = "relay_session"
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
 _LARGEST_BODY = 65_536
@@ -68,9 +67,13 @@ class SafeHeaders:
 
 
 class Guard:
-    """Wraps handlers with checks. `explain` turns a status and an error message into a page or JSON."""
+    """Wraps handlers with checks. `explain` turns a status and an error message into a page or JSON.
 
-    def __init__(self, access: Access, explain: Explain, guesses: Guesses, sign_on: SignOn) -> None:
+    `base` is the path of the dashboard as browsers see it.
+    """
+
+    def __init__(self, access: Access, explain: Explain, guesses: Guesses, sign_on: SignOn, base: str) -> None:
+        self.base = base
         self._sign_on = sign_on
         self.access = access
         self._guesses = guesses
@@ -86,7 +89,7 @@ class Guard:
             if session is None or session.role is None:
                 here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
                 wanted = {"next": here} if request.method == "GET" else {}
-                return RedirectResponse(f"{BASE}/login?{urlencode(wanted)}".rstrip("?"), 303)
+                return self.redirect(f"/login?{urlencode(wanted)}".rstrip("?"))
             if not may(session.role, role):
                 raise HTTPException(403, "the viewer token is read-only")
             refuse_misspelt(request.query_params, query)
@@ -124,6 +127,10 @@ class Guard:
 
         return self._answer_errors(answer)
 
+    def redirect(self, path: str) -> Response:
+        """Returns a redirect to a page of the dashboard."""
+        return RedirectResponse(self.base + path, 303)
+
     def role(self, request: Request, token: str) -> Role | None:
         """Returns the role of a token, or None. After too many wrong tokens, raises HTTPException 429 unchecked."""
         address = request.client.host if request.client else ""
@@ -139,7 +146,7 @@ class Guard:
 
     def session(self, request: Request) -> Session | None:
         """Returns the browser's session, which may have no role yet."""
-        return self.access.session(request.cookies.get(COOKIE, ""))
+        return self.access.session(session_cookie(request))
 
     def _user(self, request: Request) -> str | None:
         """Returns the user whom a trusted proxy names."""
@@ -152,9 +159,8 @@ class Guard:
 
     async def form(self, request: Request, session: Session | None) -> dict[str, str]:
         """Returns the fields of a form. Raises HTTPException 403 unless a page of this session sent it."""
-        origin = urlsplit(request.headers.get("origin", "")).netloc
-        if not origin or origin != request.headers.get("host"):
-            raise HTTPException(403, "this form was sent from another site")
+        if not _same_origin(request):
+            raise HTTPException(403, "this form was sent from another site, or a proxy has changed the Host header")
         sent = (await body(request)).decode("utf-8", "replace")
         try:
             fields = parse_qs(sent, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
@@ -200,6 +206,26 @@ async def body(request: Request) -> bytes:
     except ClientDisconnect:
         raise HTTPException(400, "the connection closed before the end of the body") from None
     return data
+
+
+def session_cookie(request: Request) -> str:
+    """Returns the cookie of this dashboard, or "".
+
+    A browser also sends the cookie of a dashboard at a parent path. Ours comes first, and starlette takes the last.
+    """
+    pairs = (pair.partition("=") for header in request.headers.getlist("cookie") for pair in header.split(";"))
+    return next((value.strip(' "') for name, _, value in pairs if name.strip() == COOKIE), "")
+
+
+def _same_origin(request: Request) -> bool:
+    """Whether a page of this site sent the request.
+
+    Proxies often change Host. No page can set Sec-Fetch-Site, but browsers send it only over HTTPS or to localhost.
+    """
+    origin = urlsplit(request.headers.get("origin", "")).netloc
+    if not origin:
+        return False
+    return origin == request.headers.get("host") or request.headers.get("sec-fetch-site") == "same-origin"
 
 
 def secure(request: Request) -> bool:

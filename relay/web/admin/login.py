@@ -7,7 +7,7 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from relay.web.admin.access import SESSION_S, readable_name
-from relay.web.admin.guard import BASE, COOKIE, Guard, secure
+from relay.web.admin.guard import COOKIE, Guard, secure
 from relay.web.admin.templating import Templating
 
 
@@ -30,42 +30,43 @@ class Login:
 
     async def show(self, request: Request) -> Response:
         """Shows the login form."""
-        wanted = _redirect_target(request.query_params.get("next", ""))
+        wanted = _redirect_target(request.query_params.get("next", ""), self._guard.base)
         session = self._guard.session(request)
         if session is not None and session.role is not None:
             return RedirectResponse(wanted, 303)
         session, cookie = self._guard.access.start(None)
-        return _with_cookie(self._templating.page(session, "login.html", wanted=wanted, fault=None), request, cookie)
+        page = self._templating.page(session, "login.html", wanted=wanted, fault=None)
+        return self._with_cookie(page, request, cookie)
 
     async def enter(self, request: Request) -> Response:
         """Starts a new session for a valid token. Reusing the one before the login would allow session fixation."""
         before = self._guard.session(request)
         given = await self._guard.form(request, before)
-        wanted = _redirect_target(given.get("next", ""))
+        wanted = _redirect_target(given.get("next", ""), self._guard.base)
         role = self._guard.role(request, given.get("token", ""))
         if role is None:
             fault = "This token is not valid."
             return self._templating.page(before, "login.html", 403, wanted=wanted, fault=fault)
         _, cookie = self._guard.access.start(role, readable_name(given.get("name", "")))
-        return _with_cookie(RedirectResponse(wanted, 303), request, cookie)
+        return self._with_cookie(RedirectResponse(wanted, 303), request, cookie)
 
     async def leave(self, request: Request) -> Response:
         """Ends the session in this browser."""
         await self._guard.form(request, self._guard.session(request))
-        answer = RedirectResponse(f"{BASE}/login", 303)
-        answer.delete_cookie(COOKIE, path=BASE, httponly=True, samesite="strict", secure=secure(request))
+        answer = self._guard.redirect("/login")
+        answer.delete_cookie(COOKIE, path=self._guard.base, httponly=True, samesite="strict", secure=secure(request))
+        return answer
+
+    def _with_cookie(self, answer: Response, request: Request, cookie: str) -> Response:
+        path = self._guard.base
+        answer.set_cookie(
+            COOKIE, cookie, max_age=SESSION_S, path=path, httponly=True, samesite="strict", secure=secure(request)
+        )
         return answer
 
 
-def _with_cookie(answer: Response, request: Request, cookie: str) -> Response:
-    answer.set_cookie(
-        COOKIE, cookie, max_age=SESSION_S, path=BASE, httponly=True, samesite="strict", secure=secure(request)
-    )
-    return answer
-
-
-def _redirect_target(wanted: str) -> str:
-    """Returns `wanted` if it is a path below /admin, else the overview: the login must not redirect to other sites."""
+def _redirect_target(wanted: str, base: str) -> str:
+    """Returns `wanted` if it is a path below `base`, else the overview: the login must not redirect to other sites."""
     parts = urlsplit(wanted)
-    is_local = not parts.scheme and not parts.netloc and parts.path.startswith(f"{BASE}/") and "\\" not in wanted
-    return wanted if is_local and wanted.isprintable() else f"{BASE}/"
+    is_local = not parts.scheme and not parts.netloc and parts.path.startswith(f"{base}/") and "\\" not in wanted
+    return wanted if is_local and wanted.isprintable() else f"{base}/"

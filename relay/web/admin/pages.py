@@ -4,7 +4,7 @@ from urllib.parse import urlencode
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.operator.listing import STATUSES
@@ -13,7 +13,7 @@ from relay.operator.tail import WIDTH
 from relay.operator.traffic import PERIODS
 from relay.web.admin.access import Session
 from relay.web.admin.attention import attention
-from relay.web.admin.guard import BASE, Guard
+from relay.web.admin.guard import Guard
 from relay.web.admin.params import (
     FILTERS,
     JOB_FILTERS,
@@ -97,7 +97,7 @@ class OutboxPages(Pages):
         if sought := text(query, "q"):
             found = await self._service.find(sought)
             where = f"/{found[0].id}" if len(found) == 1 else f"?{urlencode({'key': sought})}"
-            return RedirectResponse(f"{BASE}/jobs{where}", 303)
+            return self._guard.redirect(f"/jobs{where}")
         filters = filters_in(query, JOB_FILTERS)
         page = await self._service.jobs(filters, session.role, after=cursor(query), most=_SHOWN)
         following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
@@ -133,7 +133,7 @@ class OutboxPages(Pages):
         given = await self._guard.form(request, session)
         job_id = number(request.path_params["id"], "id")
         await self._service.cancel(job_id, actor=session.actor, why=given.get("why") or None)
-        return RedirectResponse(f"{BASE}/jobs/{job_id}", 303)
+        return self._guard.redirect(f"/jobs/{job_id}")
 
     async def operations(self, _: Request, session: Session) -> Response:
         """Shows the newest entries of the audit log."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.destination import Role
@@ -14,7 +14,7 @@ from relay.operator.replays import RATE_PER_S
 from relay.operator.status import Forecast
 from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse, Body, change
-from relay.web.admin.guard import BASE, Guard
+from relay.web.admin.guard import Guard
 from relay.web.admin.params import filters_in, number, selection
 from relay.web.admin.query import refuse_unknown
 from relay.web.admin.service import AdminService
@@ -110,7 +110,7 @@ class ReplayPages(Pages):
         chosen, rate = _asked(given)
         replays = self._service.replays(session.actor)
         await replays.start(await replays.plan(chosen), chosen, rate_per_s=rate, why=given.get("why") or None)
-        return RedirectResponse(f"{BASE}/replays", 303)
+        return self._guard.redirect("/replays")
 
     async def preview_stop(self, request: Request, session: Session) -> Response:
         """Shows what the stop of a replay would do, with the form that does it."""
@@ -124,4 +124,4 @@ class ReplayPages(Pages):
         given = await self._guard.form(request, session)
         replay_id = number(request.path_params["id"], "id")
         await self._service.replays(session.actor).stop(replay_id, why=given.get("why") or None)
-        return RedirectResponse(f"{BASE}/replays", 303)
+        return self._guard.redirect("/replays")

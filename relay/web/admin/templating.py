@@ -13,16 +13,16 @@ from relay.rules.text import by_name, counted
 from relay.rules.times import duration, instant
 from relay.web.admin import chart
 from relay.web.admin.access import Access, Session, may
-from relay.web.admin.guard import BASE, COOKIE, FORM_TOKEN, Guard
+from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.service import MOST_AT_ONCE, REACH, AdminService
 
 _TITLES = {403: "Not allowed", 404: "Not found", 409: "Refused", 429: "Too many attempts", 503: "No database"}
 
 
 class Templating:
-    """Renders templates; `here` is the name of this replica."""
+    """Renders templates; `here` is the name of this replica, and links begin with `base`."""
 
-    def __init__(self, access: Access, here: str) -> None:
+    def __init__(self, access: Access, here: str, base: str) -> None:
         self._access = access
         self._templates = Environment(
             loader=PackageLoader("relay.web.admin"),
@@ -33,7 +33,7 @@ class Templating:
         )
         self._templates.filters.update(instant=_instant, duration=_duration, count=_count, counted=counted)
         self._templates.globals.update(
-            base=BASE, here=here, version=__version__, form_token_name=FORM_TOKEN, behind_cap=BEHIND_CAP,
+            base=base, here=here, version=__version__, form_token_name=FORM_TOKEN, behind_cap=BEHIND_CAP,
             reach=REACH, most_at_once=MOST_AT_ONCE, chart=chart,
         )  # fmt: skip
 
@@ -48,7 +48,7 @@ class Templating:
 
     def explain(self, request: Request, status: int, sentence: str) -> Response:
         """Returns an error page."""
-        session = self._access.session(request.cookies.get(COOKIE, ""))
+        session = self._access.session(session_cookie(request))
         title = _TITLES.get(status, "Invalid request" if status < 500 else "Internal error")
         return self.page(session, "message.html", status, title=title, sentence=sentence)
 
