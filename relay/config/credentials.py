@@ -1,16 +1,14 @@
 """Reads what proves to a receiver who sends: its secret URL, signing keys, headers and tokens."""
 
 import base64
-import re
 from collections.abc import Iterator
 from typing import Any
-from urllib.parse import unquote
 
 from relay.config.destinations import Auth, DestinationSettings
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import Secret
+from relay.config.withheld import withheld
 from relay.model import destination as model
-from relay.rules.classify import CREDENTIAL_LENGTH
 from relay.rules.request import header_fault
 from relay.rules.signing import signing_key
 
@@ -29,16 +27,15 @@ class _Reader:
     def destination(self, name: str, settings: DestinationSettings, path: KeyPath) -> dict[str, Any]:
         url, auth = self._text(settings.url, (*path, "url")), settings.auth
         headers = list(self._headers(settings, (*path, "headers")))
-        withheld = _parts(url) if isinstance(settings.url, Secret) else []
         if auth is not None:
-            headers.append(("Authorization", self._authorization(auth, (*path, "auth"), withheld)))
+            headers.append(("Authorization", self._authorization(auth, (*path, "auth"))))
         return {
             "url": url,
             "secrets": tuple(self._keys(name, settings, (*path, "secrets"))),
             "signatures": tuple(self._signatures(settings, (*path, "signatures"))),
             "headers": tuple(headers),
             "oauth2": self._oauth2(auth, (*path, "auth", "oauth2")),
-            "withheld": tuple(withheld),
+            "withheld": withheld(settings),
         }
 
     def _text(self, value: str | Secret, path: KeyPath) -> str:
@@ -71,8 +68,8 @@ class _Reader:
             self._problems.append(KeyProblem(path, fault))
         return value
 
-    def _authorization(self, auth: Auth, path: KeyPath, withheld: list[str]) -> str:
-        """Return the value of the header, empty for OAuth 2.0; adds credentials to `withheld` that it only encodes."""
+    def _authorization(self, auth: Auth, path: KeyPath) -> str:
+        """Return the value of the header, empty for OAuth 2.0."""
         if auth.bearer is not None:
             token = self._text(auth.bearer, (*path, "bearer"))
             return self._header("Authorization", f"Bearer {token}" if token else "", (*path, "bearer"))
@@ -84,7 +81,6 @@ class _Reader:
                 self._problems.append(
                     KeyProblem((*at, "username"), "contains a colon, which ends the user in HTTP Basic")
                 )
-            withheld.append(password)
             return "Basic " + base64.b64encode(f"{username}:{password}".encode()).decode()
         return ""
 
@@ -93,11 +89,3 @@ class _Reader:
             return None
         keys: dict[str, Any] = {key: self._text(value, (*path, key)) for key, value in auth.oauth2}
         return model.OAuth2(**keys)
-
-
-def _parts(url: str) -> list[str]:
-    """Return what a receiver may repeat of a secret URL: all that follows the host, and each long word in it."""
-    _, _, target = url.partition("://")[2].partition("/")
-    words = {word for word in re.split("[/?&=]", target) if len(word) >= CREDENTIAL_LENGTH}
-    found = {f"/{target}", *words} if target else set()
-    return sorted(found | {unquote(each) for each in found})

@@ -4,7 +4,6 @@ import asyncio
 import math
 import re
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 from urllib.parse import quote
 
@@ -16,7 +15,6 @@ from relay.http.dial import authority
 from relay.http.transport import Transport
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import OAuth2
-from relay.rules.redact import redacted
 
 RENEWED_AT = 0.8  # share of a token's lifetime after which the next one is fetched
 RETRY_S = 5.0  # pause before another try to renew a token that is still valid
@@ -116,9 +114,7 @@ class AuthorizedTransport:
         async def send(token: str) -> Result:
             filled = head.replace(_EMPTY, b"\r\nAuthorization: Bearer %b\r\n" % token.encode(), 1)
             result = await self._transport.post(filled, body, connect_timeout_s=connect_timeout_s, until_s=until_s)
-            if isinstance(result, Answer) and result.status >= 300:
-                return replace(result, body=redacted(result.body, [token]))
-            return result
+            return result if isinstance(result, Fault) else Answer(result.status, result.headers, result.body, token)
 
         token = await self._tokens.get(until_s)
         if isinstance(token, Fault):

@@ -77,11 +77,15 @@ class Job:
 
 @_value
 class Answer:
-    """A receiver's answer. Names in `headers` are lower-case. `body` has only the first 4 KiB."""
+    """A receiver's answer. Names in `headers` are lower-case. `body` has only the first 4 KiB.
+
+    `access_token` is the one that the request had (OAuth 2.0), which the answer may repeat.
+    """
 
     status: int
     headers: Mapping[str, str]
     body: bytes = field(repr=False)
+    access_token: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True, slots=True)

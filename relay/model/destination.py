@@ -84,8 +84,8 @@ class Destination:
 
     `headers` are the operator's, in the order in which they are sent. They may contain credentials, so they do not
     appear in the `repr`. With `oauth2` one of them is an empty `Authorization`, which the sender fills in. `withheld`
-    are the parts of a secret URL and other credentials that a receiver may repeat in its response. `egress` is `any`,
-    `public`, or a tuple of CIDR networks.
+    are the parts of a secret URL and all other credentials, which a receiver or a proxy may repeat in its response.
+    `egress` is `any`, `public`, or a tuple of CIDR networks.
     """
 
     name: str

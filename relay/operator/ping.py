@@ -16,7 +16,7 @@ from relay.operator.configured import shown_url
 from relay.operator.registry import no_such_destination
 from relay.rules.advice import advice
 from relay.rules.classify import classify
-from relay.rules.decide import without_credentials
+from relay.rules.redact import credentials, redacted
 from relay.rules.request import headers
 
 TOPIC = "relay.ping"
@@ -60,7 +60,7 @@ def request(destinations: Iterable[Destination], name: str) -> PingRequest:
     """Returns what `ping` would send."""
     destination, job = _find(destinations, name), _job(name)
     sent = headers(job, destination, int(time.time()))
-    shown = {header: without_credentials(value.encode(), destination).decode() for header, value in sent}
+    shown = {header: redacted(value.encode(), credentials(destination)).decode() for header, value in sent}
     if destination.oauth2 is not None:
         shown["Authorization"] = "Bearer [withheld]"
     return PingRequest(name, shown_url(destination), shown, job.body.decode())
@@ -76,7 +76,7 @@ async def ping(destinations: Iterable[Destination], name: str) -> Pinged:
         now_epoch_s, started_s = time.time(), time.monotonic()
         result = await sender.send(destination, headers(job, destination, int(now_epoch_s)), job.body)
         duration_s = time.monotonic() - started_s
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s)
+    outcome = classify(result, destination.permanent_statuses, now_epoch_s, credentials(destination, result))
     answer = result if isinstance(result, Answer) else None
     pinged = Pinged(
         name,
@@ -84,7 +84,7 @@ async def ping(destinations: Iterable[Destination], name: str) -> Pinged:
         status=answer.status if answer else None,
         duration_s=duration_s,
         advice=advice(result, outcome),
-        response=without_credentials(answer.body, destination).decode(errors="replace") if answer else "",
+        response=redacted(answer.body, credentials(destination, answer)).decode(errors="replace") if answer else "",
     )
     if isinstance(outcome, Delivered):
         return pinged

@@ -17,6 +17,7 @@ delay of `relay.rules.backoff` is long enough for that. The detail quotes a Retr
 """
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from http import HTTPStatus
 from urllib.parse import urlsplit
@@ -33,9 +34,9 @@ from relay.model.delivery import (
     Result,
     Unauthorized,
 )
+from relay.rules.redact import CREDENTIAL_LENGTH, redacted
 
 DETAIL_CHARACTERS = 500
-CREDENTIAL_LENGTH = 12  # a word with this many characters or more may be a credential
 
 _SECONDS = re.compile(r"0*([0-9]{1,10}(?:\.[0-9]+)?)")  # 10 digits are 300 years
 # The comma that joins the values of a repeated header, unlike the comma after the weekday in a date.
@@ -53,24 +54,28 @@ _HTTP_DATES = (
 )
 
 
-def classify(result: Result, permanent_statuses: frozenset[int], now_epoch_s: float) -> Outcome:
+def classify(
+    result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str] = ()
+) -> Outcome:
     """Return the outcome of an attempt by the table above.
 
     `now_epoch_s` (seconds since 1970) is needed only for a Retry-After date in a response without a valid Date header.
     The detail is one line without control characters. From the response it quotes only the host of a Location and a
-    short Retry-After that is not valid.
+    short Retry-After that is not valid, both without the credentials `withheld`.
     """
     if isinstance(result, Fault):
         detail = _one_line(result.detail)
         return Unauthorized(detail) if result.error_class is ErrorClass.TOKEN else Failed(result.error_class, detail)
     if 200 <= result.status <= 299:
         return Delivered(result.status)
-    detail = _status_line(result)
+    withheld = tuple(withheld)
+    detail = _status_line(result, withheld)
     if result.status in permanent_statuses:
         return Refused(ErrorClass.STATUS, detail)
     if result.status == 410:
         return Gone(detail)
-    return Failed(ErrorClass.STATUS, detail + _invalid_retry_after(result), requested_wait_s(result, now_epoch_s))
+    detail += _invalid_retry_after(result, withheld)
+    return Failed(ErrorClass.STATUS, detail, requested_wait_s(result, now_epoch_s))
 
 
 def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
@@ -93,14 +98,14 @@ def _retry_after(answer: Answer) -> list[str]:
     return [] if joined is None else _COMMA.split(joined)
 
 
-def _invalid_retry_after(answer: Answer) -> str:
+def _invalid_retry_after(answer: Answer, withheld: Iterable[str]) -> str:
     """Return what to add to the detail if a Retry-After is not valid, else nothing."""
     for value in _retry_after(answer):
         if retry_after_s(value, 0.0) is None:
             text = value.strip(" \t")
-            # A receiver may echo the relay's own credentials.
+            # A long word may be a credential that the relay does not know, such as one of a proxy on the way.
             plain = all(len(word) < CREDENTIAL_LENGTH for word in text.split())
-            quoted = ascii(text[:_QUOTED_CHARACTERS]) if plain else f"{len(text)} characters"
+            quoted = ascii(_without(text, withheld)[:_QUOTED_CHARACTERS]) if plain else f"{len(text)} characters"
             return f"; Retry-After is neither seconds nor a date: {quoted}"
     return ""
 
@@ -145,25 +150,29 @@ def _full_year(two_digits: int, this_year: int) -> int:
     return this_year + (two_digits - this_year + 49) % 100 - 49
 
 
-def _status_line(answer: Answer) -> str:
+def _status_line(answer: Answer, withheld: Iterable[str]) -> str:
     try:
         line = f"{answer.status} {HTTPStatus(answer.status).phrase}"
     except ValueError:
         line = f"{answer.status}, not a standard HTTP status"
     location = answer.headers.get("location")
     if 300 <= answer.status <= 399 and location is not None:
-        line += f", redirect to {_target(location)} not followed"
+        line += f", redirect to {_target(location, withheld)} not followed"
     return line
 
 
-def _target(location: str) -> str:
+def _target(location: str, withheld: Iterable[str]) -> str:
     try:
         host = urlsplit(location).hostname
     except ValueError:
         return "a Location that is not a URL"
     if host is None:
         return "another path of the same host"
-    return f"host {host}" if _HOST.fullmatch(host) else "a Location whose host is not a name"
+    return f"host {_without(host, withheld)}" if _HOST.fullmatch(host) else "a Location whose host is not a name"
+
+
+def _without(text: str, withheld: Iterable[str]) -> str:
+    return redacted(text.encode(errors="replace"), withheld).decode(errors="replace")
 
 
 def _one_line(text: str) -> str:

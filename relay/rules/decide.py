@@ -30,8 +30,8 @@ from relay.model.delivery import (
 )
 from relay.model.destination import Destination
 from relay.rules.backoff import delay_s
-from relay.rules.classify import CREDENTIAL_LENGTH, classify
-from relay.rules.redact import redacted
+from relay.rules.classify import classify
+from relay.rules.redact import credentials, redacted
 
 
 def decide(
@@ -42,15 +42,14 @@ def decide(
     `job.attempts` includes this attempt. The job's own `max_attempts`, if set, replaces the destination's. `rng`
     (0 <= rng < 1) feeds the jitter. `now_epoch_s` is used only if Retry-After is a date.
     """
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s)
+    outcome = classify(result, destination.permanent_statuses, now_epoch_s, credentials(destination, result))
     if isinstance(outcome, Delivered):
         return Settlement(job, "done", duration_s=duration_s, answer=outcome.status)
 
     def failure(error_class: ErrorClass, detail: str) -> Failure:
         if isinstance(result, Answer):
-            return Failure(
-                error_class, detail, duration_s, result.status, without_credentials(result.body, destination)
-            )
+            response = redacted(result.body, credentials(destination, result))
+            return Failure(error_class, detail, duration_s, result.status, response)
         return Failure(error_class, detail, duration_s)
 
     retry = destination.retry
@@ -80,9 +79,3 @@ def decide(
             )
         case impossible:
             assert_never(impossible)
-
-
-def without_credentials(body: bytes, destination: Destination) -> bytes:
-    """Returns an answer's body without the relay's credentials, which some receivers repeat."""
-    words = (word for _, value in destination.headers for word in value.split())
-    return redacted(body, [*destination.withheld, *(word for word in words if len(word) >= CREDENTIAL_LENGTH)])

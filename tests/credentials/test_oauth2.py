@@ -274,16 +274,6 @@ async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: Setting) -
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_token_that_the_receiver_repeats_is_withheld(oauth: Setting) -> None:
-    async def repeat(arrival: Arrival) -> web.StreamResponse:
-        return web.Response(status=500, text=arrival.headers["Authorization"])
-
-    oauth.receiver.answer = repeat
-    result = await oauth.send()
-    assert isinstance(result, Answer)
-    assert result.body == b"Bearer [withheld]"
-
-
 def test_the_client_secret_is_in_no_repr(oauth: Setting) -> None:
     assert SECRET not in repr(oauth.destination())
     assert ID in repr(oauth.destination())
