@@ -87,5 +87,9 @@ class _Reader:
     def _oauth2(self, auth: Auth | None, path: KeyPath) -> model.OAuth2 | None:
         if auth is None or auth.oauth2 is None:
             return None
-        keys: dict[str, Any] = {key: self._text(value, (*path, key)) for key, value in auth.oauth2}
-        return model.OAuth2(**keys)
+        keys = dict(auth.oauth2)
+        parameters = [
+            (name, self._text(value, (*path, "parameters", name))) for name, value in keys.pop("parameters").items()
+        ]
+        texts: dict[str, Any] = {key: self._text(value, (*path, key)) for key, value in keys.items()}
+        return model.OAuth2(**texts, parameters=tuple(parameters))

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, Field, model_validator
+from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from relay.config.sections import Section
 from relay.config.value_types import (
@@ -23,6 +23,7 @@ from relay.config.value_types import (
     Topic,
     Url,
 )
+from relay.model.destination import AuthStyle
 
 
 class Retry(Section):
@@ -175,8 +176,20 @@ class OAuth2(Section):
     """Scopes, separated by spaces."""
     audience: str = ""
     """Audience, if the provider requires one."""
-    auth_style: Literal["header", "body"] = "header"
-    """Whether the client id and secret are sent in an Authorization header or in the body."""
+    resource: str = ""
+    """Resource that the token is for (RFC 8707), if the provider requires one."""
+    parameters: dict[str, TextOrSecret] = Field(default={}, repr=False)
+    """Further form parameters that the provider requires, such as an account or another `grant_type`."""
+    auth_style: AuthStyle = "header"
+    """Whether the client id and secret are sent in an Authorization header or in the body. `header` percent-encodes
+    them, as RFC 6749 requires; `header_unencoded` is for providers that do not decode them."""
+
+    @field_validator("parameters")
+    @classmethod
+    def _no_client_secret(cls, parameters: dict[str, Any]) -> dict[str, Any]:
+        if "client_secret" in parameters:
+            raise ValueError("has client_secret; remove it, and set auth_style to body")
+        return parameters
 
 
 class Auth(Section):

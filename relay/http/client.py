@@ -19,7 +19,7 @@ _ERRORS = {
 }
 # The relay writes the first group itself, and decodes only gzip and deflate.
 _NOT_SENT = {b"host", b"content-length", b"transfer-encoding", b"accept-encoding"}
-_NOT_RETURNED = {"content-length", "transfer-encoding", "content-encoding"}
+_NOT_RETURNED = {b"content-length", b"transfer-encoding", b"content-encoding"}
 
 
 class ClientTransport(httpx.AsyncBaseTransport):
@@ -56,7 +56,9 @@ class ClientTransport(httpx.AsyncBaseTransport):
             raise httpx.TimeoutException(text, request=request) from None
         if isinstance(result, Fault):
             raise _ERRORS.get(result.error_class, httpx.ConnectError)(result.detail, request=request)
-        headers = {name: value for name, value in result.headers.items() if name not in _NOT_RETURNED}
+        # The reader decoded them as Latin-1; httpx would encode text as ASCII.
+        raw = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in result.headers.items()]
+        headers = [pair for pair in raw if pair[0] not in _NOT_RETURNED]
         return httpx.Response(result.status, headers=headers, content=result.body)
 
     def close(self) -> None:

@@ -5,7 +5,7 @@ import math
 import re
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import parse_qsl, quote
 
 import httpx
 
@@ -18,11 +18,17 @@ from relay.model.destination import OAuth2
 
 RENEWED_AT = 0.8  # share of a token's lifetime after which the next one is fetched
 RETRY_S = 5.0  # pause before another try to renew a token that is still valid
-# A receiver may refuse every token; then a 401 leads to a new one only after this time.
+# A receiver may refuse every token; then a refusal leads to a new one only after this time.
 REFUSED_S = 10.0
+# A token without a lifetime is renewed at this age, since a receiver may refuse an expired one with any status.
+UNKNOWN_RENEWED_S = 3_600.0
+# A longer lifetime may be in milliseconds, or a date.
+CREDIBLE_LIFETIME_S = 86_400.0
 
 _EMPTY = b"\r\nAuthorization: \r\n"
 _TOKEN = re.compile(r"[!-~]+")
+# Providers have many names for a bearer token, so only the types that need a proof of possession are refused.
+_NOT_BEARER = {"mac", "pop", "dpop"}
 # RFC 6749, section 5.2, and RFC 8707. Anything else in an error response may repeat the client's secret.
 _ERRORS = (
     *("invalid_request", "invalid_client", "invalid_grant", "unauthorized_client", "unsupported_grant_type"),
@@ -42,6 +48,7 @@ class Tokens:
         self._loop = asyncio.get_running_loop()
         self._fetching: asyncio.Task[str | Fault] | None = None
         self._token = ""
+        self._lifetime_s = math.inf
         self._expires_s = self._renew_s = self._refused_s = -math.inf
 
     async def get(self, until_s: float) -> str | Fault:
@@ -58,8 +65,14 @@ class Tokens:
         except TimeoutError:
             return self._fault("no response before the deadline")
 
-    def refuse(self, token: str) -> bool:
-        """Take note that the receiver refused `token`; return whether it is worth trying another one."""
+    def refuse(self, token: str, status: int) -> bool:
+        """Take note that the receiver answered `status` to `token`; return whether it is worth trying another one.
+
+        Some receivers answer 403 to an expired token. If the token cannot have expired, a 403 has another cause, and
+        new tokens would only use up the provider's quota.
+        """
+        if status != 401 and (status != 403 or self._lifetime_s <= CREDIBLE_LIFETIME_S):
+            return False
         now_s = self._loop.time()
         if token == self._token:
             if now_s < self._refused_s + REFUSED_S:
@@ -82,19 +95,22 @@ class Tokens:
         if isinstance(found, str):
             self._renew_s = began_s + RETRY_S
             return self._fault(found)
-        self._token, lifetime_s = found
-        self._expires_s, self._renew_s = began_s + lifetime_s, began_s + RENEWED_AT * lifetime_s
+        self._token, self._lifetime_s = found
+        self._expires_s = began_s + self._lifetime_s
+        self._renew_s = began_s + (RENEWED_AT * self._lifetime_s if self._lifetime_s < math.inf else UNKNOWN_RENEWED_S)
         return self._token
 
     async def _request(self) -> httpx.Response:
         oauth2 = self._oauth2
-        form = {"grant_type": "client_credentials", "scope": oauth2.scope, "audience": oauth2.audience}
-        data = {name: value for name, value in form.items() if value}
+        optional = {"scope": oauth2.scope, "audience": oauth2.audience, "resource": oauth2.resource}
+        data = {"grant_type": "client_credentials"} | {name: value for name, value in optional.items() if value}
+        data.update(oauth2.parameters)
         if oauth2.auth_style == "body":
             client = {"client_id": oauth2.client_id, "client_secret": oauth2.client_secret}
             return await self._client.post(oauth2.token_url, data={**data, **client})
-        # Both are encoded first (RFC 6749, section 2.3.1).
-        auth = quote(oauth2.client_id, safe=""), quote(oauth2.client_secret, safe="")
+        auth = oauth2.client_id, oauth2.client_secret
+        if oauth2.auth_style == "header":  # RFC 6749, section 2.3.1
+            auth = quote(oauth2.client_id, safe=""), quote(oauth2.client_secret, safe="")
         return await self._client.post(oauth2.token_url, data=data, auth=auth)
 
     def _fault(self, why: str) -> Fault:
@@ -109,7 +125,7 @@ class AuthorizedTransport:
         self._tokens = tokens
 
     async def post(self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float) -> Result:
-        """Send one request, and once more with a new token if the receiver answers 401. Raises TimeoutError."""
+        """Send one request, and once more with a new token if the receiver refuses the first. Raises TimeoutError."""
 
         async def send(token: str) -> Result:
             filled = head.replace(_EMPTY, b"\r\nAuthorization: Bearer %b\r\n" % token.encode(), 1)
@@ -120,7 +136,7 @@ class AuthorizedTransport:
         if isinstance(token, Fault):
             return token
         result = await send(token)
-        if isinstance(result, Answer) and result.status == 401 and self._tokens.refuse(token):
+        if isinstance(result, Answer) and self._tokens.refuse(token, result.status):
             token = await self._tokens.get(until_s)
             return token if isinstance(token, Fault) else await send(token)
         return result
@@ -128,19 +144,28 @@ class AuthorizedTransport:
 
 def _read(response: httpx.Response) -> tuple[str, float] | str:
     """Return the token and its lifetime in seconds, or why there is none."""
+    fields = _fields(response)
+    token, kind = fields.get("access_token"), str(fields.get("token_type")).lower()
+    if response.is_success and isinstance(token, str) and _TOKEN.fullmatch(token) and kind not in _NOT_BEARER:
+        return token, _lifetime_s(fields.get("expires_in"))
+    if (error := fields.get("error")) in _ERRORS:
+        return f"{response.status_code} {error}"
+    return "the response has no bearer token" if response.is_success else f"status {response.status_code}"
+
+
+def _fields(response: httpx.Response) -> Mapping[str, Any]:
+    """Return the fields of a response in JSON or as a form, whatever its Content-Type says."""
     try:
-        content: Any = response.json()
-    except ValueError:
-        content = None
-    answer: Mapping[str, Any] = content if isinstance(content, Mapping) else {}
-    if response.status_code != 200:
-        error = answer.get("error")
-        return f"{response.status_code} {error}" if error in _ERRORS else f"status {response.status_code}"
-    token, kind = answer.get("access_token"), str(answer.get("token_type", "bearer"))
-    if not isinstance(token, str) or not _TOKEN.fullmatch(token) or kind.lower() != "bearer":
-        return "the response has no bearer token"
+        content = response.json()
+    except (ValueError, RecursionError):
+        return dict(parse_qsl(response.content.decode(errors="replace").strip()))
+    return content if isinstance(content, Mapping) else {}
+
+
+def _lifetime_s(expires_in: Any) -> float:
+    """Return infinity if the lifetime is unknown. Providers also write 0 or -1 for a token that does not expire."""
     try:
-        lifetime_s = float(answer.get("expires_in", math.inf))
-    except (TypeError, ValueError):
-        lifetime_s = math.inf  # until the receiver refuses it
-    return token, max(0.0, lifetime_s)
+        lifetime_s = float(expires_in)
+    except (TypeError, ValueError, OverflowError):
+        return math.inf
+    return lifetime_s if lifetime_s > 0 else math.inf

@@ -6,6 +6,7 @@ from typing import Literal
 OnDead = Literal["block", "skip"]
 Role = Literal["viewer", "admin"]
 KeyForm = Literal["plain", "structured"]
+AuthStyle = Literal["header", "header_unencoded", "body"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,9 @@ class OAuth2:
     client_secret: str = field(repr=False)
     scope: str = ""
     audience: str = ""
-    auth_style: Literal["header", "body"] = "header"
+    auth_style: AuthStyle = "header"
+    resource: str = ""
+    parameters: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ OAUTH2 = "client_id: relay, client_secret: {env: K}"
          f"auth.oauth2.token_url: 10.0.0.1 {OUTSIDE}; {SHOP_KEY}.egress does not allow it"),
         (f"signed: false, auth: {{oauth2: {{{OAUTH2}}}}}", "auth.oauth2.token_url: not set, and there is no default"),
         (f"signed: false, auth: {{oauth2: {{token_url: 'https://a.example', {OAUTH2}, auth_style: {HIDDEN}}}}}",
-         "auth.oauth2.auth_style: must be 'header' or 'body'"),
+         "auth.oauth2.auth_style: must be 'header', 'header_unencoded' or 'body'"),
     ],
 )  # fmt: skip
 def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: Refused, keys: str, why: str) -> None:
