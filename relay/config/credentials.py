@@ -4,7 +4,7 @@ import base64
 from collections.abc import Iterator
 from typing import Any
 
-from relay.config.destinations import Auth, DestinationSettings
+from relay.config.destinations import PRESET_HEADERS, Auth, DestinationSettings
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import Secret
 from relay.config.withheld import withheld
@@ -57,7 +57,8 @@ class _Reader:
     def _signatures(self, settings: DestinationSettings, path: KeyPath) -> Iterator[model.Signature]:
         for index, each in enumerate(settings.signatures):
             key = self._text(each.secret, (*path, index, "secret")).encode()
-            yield model.Signature(**{**each.model_dump(exclude={"preset"}), "secret": key})
+            added = tuple(PRESET_HEADERS.get(each.preset, {}).items())
+            yield model.Signature(**each.model_dump(exclude={"preset", "secret"}), secret=key, default_headers=added)
 
     def _headers(self, settings: DestinationSettings, path: KeyPath) -> Iterator[tuple[str, str]]:
         for name, value in settings.headers.items():

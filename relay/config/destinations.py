@@ -123,13 +123,24 @@ PRESETS: dict[str, dict[str, str]] = {
     },
     "stripe": {"header": "Stripe-Signature", "prefix": "t={timestamp},v1=", "content": "{timestamp}.{body}"},
 }
+# The service's own middleware refuses a request without these. The domain is one that no shop can have.
+PRESET_HEADERS: dict[str | None, dict[str, str]] = {
+    "github": {"X-GitHub-Event": "{topic}", "X-GitHub-Delivery": "{id}"},
+    "shopify": {
+        "X-Shopify-Topic": "{topic}",
+        "X-Shopify-Webhook-Id": "{id}",
+        "X-Shopify-Shop-Domain": "outbox-relay.invalid",
+        "X-Shopify-API-Version": "unstable",
+    },
+}
 
 
 class Signature(Section):
     """HMACs for receivers that do not verify Standard Webhooks, each in a header of its own."""
 
     preset: Literal["github", "shopify", "slack", "stripe"] | None = None
-    """Signs as this service does. It sets all keys below except `secret`; write only those that differ."""
+    """Signs as this service does. It sets all keys below except `secret`; write only those that differ. `github`
+    and `shopify` also add the headers that their middleware requires (docs/receivers.md)."""
     secret: Reference
     """The key of the HMAC, as text."""
     header: HeaderName

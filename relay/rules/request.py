@@ -12,6 +12,7 @@
 | Relay-Redrive                              | `true` on a redrive after this job, or a later one, arrived   |
 | the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
 | the destination's headers, then the row's  | never one of RESERVED_HEADERS, which has all of the above     |
+| the headers that a preset adds             | those that neither the destination nor the row has            |
 
 If the destination and the row have the same header, only the destination's is sent, so that no producer can replace an
 operator's credentials.
@@ -23,7 +24,7 @@ from urllib.parse import quote
 
 from relay import __version__
 from relay.model.delivery import Job
-from relay.model.destination import Destination
+from relay.model.destination import Destination, Signature
 from relay.rules.signing import hmac_headers, signature
 
 # In lower case. The table's constraint job_headers_leave_reserved_names_alone has the same names.
@@ -97,6 +98,8 @@ def headers(
     sent += destination.headers
     if job.headers:
         sent += _row_headers(job, sent[fixed:])
+    for each in destination.signatures:
+        sent += _default_headers(each, job.topic, key, sent[fixed:])
     _refuse_unsafe(sent)
     return sent
 
@@ -137,6 +140,12 @@ def _row_headers(job: Job, operators: list[tuple[str, str]]) -> list[tuple[str, 
             raise ValueError(fault)
     taken = {name.lower() for name, _ in operators}
     return [(name, value) for name, value in job.headers.items() if name.lower() not in taken]
+
+
+def _default_headers(each: Signature, topic: str, key: str, others: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    taken = {name.lower() for name, _ in others}
+    fields = {"{topic}": _percent_encoded(topic), "{id}": key}
+    return [(name, fields.get(value, value)) for name, value in each.default_headers if name.lower() not in taken]
 
 
 def _structured_string(key: str) -> str:

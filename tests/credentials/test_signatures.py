@@ -111,6 +111,25 @@ def test_a_written_key_overrides_the_preset(loaded: Load) -> None:
     assert (signature.header, signature.prefix) == ("X-Signature", "sha256=")
 
 
+def test_a_preset_adds_the_headers_that_the_services_middleware_requires(loaded: Load) -> None:
+    presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify")]
+    found = sent(configured(loaded, *presets, more=", key_suffix: a"))
+    assert found["X-GitHub-Event"] == found["X-Shopify-Topic"] == JOB.topic
+    assert found["X-GitHub-Delivery"] == found["X-Shopify-Webhook-Id"] == found["Idempotency-Key"]
+    assert (found["X-Shopify-Shop-Domain"], found["X-Shopify-API-Version"]) == ("outbox-relay.invalid", "unstable")
+
+
+def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(loaded: Load) -> None:
+    presets = ("{preset: github, secret: {env: K}}", "{preset: github, secret: {env: S}, header: X-Next}")
+    destination = configured(loaded, *presets, more=", headers: {x-github-event: push}")
+
+    def added(job: Job) -> list[str]:
+        return [value for name, value in headers(job, destination, 9) if name.lower().startswith("x-github-")]
+
+    assert added(JOB) == ["push", JOB.idempotency_key]
+    assert added(replace(JOB, headers={"X-GITHUB-DELIVERY": "own"})) == ["push", "own"]
+
+
 def test_a_row_cannot_replace_a_signature() -> None:
     signed = Destination("shop", "", signatures=(Signature("X-Signature", b"k", timestamp_header="X-Time"),))
     forged = replace(JOB, headers={"x-signature": "forged", "X-TIME": "0", "X-Own": "1"})
