@@ -62,7 +62,8 @@ def redacted(body: bytes, withheld: Iterable[str]) -> bytes:
     if not body:
         return body
     forms = {form for each in set(withheld) for form in _forms(each)}
-    parts, kept_from = [], 0
+    parts: list[bytes] = []
+    kept_from = 0
     for start, end in sorted(_spans(body, forms, _LAYERS)):
         if start > kept_from or not parts:
             parts += [body[kept_from:start], _WITHHELD]

@@ -56,6 +56,7 @@ def test_every_key_of_a_destination_reaches_the_model(loaded: Load, tmp_path: An
         topics=("order.*",),
         secrets=(b"ABC" * 8,),
         headers=(("X-A", "b"),),
+        withheld=("QUJD" * 8,),
         deadline_s=9,
         connect_timeout_s=2,
         connection_max_age_s=5,

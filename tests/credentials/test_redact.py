@@ -3,6 +3,7 @@
 import base64
 import html
 import json
+import random
 from urllib.parse import quote, quote_plus
 
 import pytest
@@ -124,3 +125,13 @@ def test_the_query_of_a_secret_url_without_a_path_is_withheld() -> None:
 
 def test_a_url_without_a_path_has_nothing_to_withhold() -> None:
     assert url_parts("https://hooks.example") == url_parts("https://hooks.example/") == url_parts("") == []
+
+
+def test_no_text_around_a_credential_hides_it() -> None:
+    pieces = [*"%&#;\\ux4dD8\"'\r\n\0 ä", "\\ud83d", "\\ude00", "&amp;", "&#x", "%25", "\\\\"]
+    rng = random.Random(1)
+    for _ in range(300):
+        before, after, odd = ("".join(rng.choices(pieces, k=rng.randrange(12))) for _ in range(3))
+        secret = f"kernel{odd}z"
+        for form in (secret, quote(secret), json.dumps(secret)[1:-1], html.escape(secret)):
+            assert b"kernel" not in redacted(f"{before} {form} {after}".encode(), [secret]), (secret, form)
