@@ -128,6 +128,12 @@ class Listener(ThreadingHTTPServer):
             print(self._show(received), flush=True)
         return received
 
+    def forget(self) -> None:
+        """Forgets earlier requests, so that no later one counts as their duplicate or as out of order."""
+        with self._lock:
+            self._accepted.clear()
+            self._newest.clear()
+
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Ends `run` if nothing can be printed any more, and ignores a broken connection."""
         error = sys.exception()

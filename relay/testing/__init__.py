@@ -1,0 +1,71 @@
+"""A pytest plugin that runs a real relay beside the database of the application under test. See docs/testing.md.
+
+pytest_plugins = ["relay.testing"]
+"""
+
+import contextlib
+from collections.abc import Iterator
+
+import pytest
+
+from relay.demo.sandbox import Sandbox
+from relay.errors import RelayError
+from relay.testing.database import libpq_dsn, turn
+from relay.testing.fixture import Outbox as Outbox  # for the annotations of tests
+
+
+@pytest.fixture(scope="session")
+def outbox_dsn() -> str:
+    """The DSN of the application's test database. Define your own fixture with this name."""
+    pytest.fail("define a session fixture outbox_dsn that returns the DSN of your test database", pytrace=False)
+
+
+@pytest.fixture(scope="session")
+def outbox_destinations() -> dict[str, list[str]]:
+    """The topics of each destination. Replace it if the application names destinations itself."""
+    return {"test": ["*"]}
+
+
+@pytest.fixture(scope="session")
+def _outbox(outbox_dsn: str, outbox_destinations: dict[str, list[str]]) -> Iterator[Outbox]:
+    with (
+        _explained(),
+        Sandbox() as sandbox,
+        contextlib.closing(Outbox(libpq_dsn(outbox_dsn), sandbox, outbox_destinations)) as started,
+    ):
+        yield started
+
+
+@pytest.fixture
+def _outbox_turn(outbox_dsn: str) -> Iterator[None]:
+    """Nothing tells the jobs of two test processes apart, so processes that share a database take turns."""
+    with _explained(), turn(libpq_dsn(outbox_dsn)):
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _outbox_early_turn(request: pytest.FixtureRequest) -> None:
+    """Takes the turn before the test's other fixtures, which may insert jobs or truncate tables."""
+    parallel = hasattr(request.config, "workerinput")  # pytest-xdist
+    if ("outbox_dsn" if parallel else "_outbox") in request.fixturenames:
+        request.getfixturevalue("_outbox_turn")
+
+
+@pytest.fixture
+def outbox(_outbox: Outbox, _outbox_turn: None) -> Iterator[Outbox]:
+    """A relay that delivers what the test commits."""
+    with _explained():
+        try:
+            _outbox.begin()
+            yield _outbox
+        finally:
+            _outbox.end()
+
+
+@contextlib.contextmanager
+def _explained() -> Iterator[None]:
+    """Fails with a sentence. A traceback of pytest would show the arguments of each call, the DSN among them."""
+    try:
+        yield
+    except RelayError as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None

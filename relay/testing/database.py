@@ -1,0 +1,110 @@
+"""What the plugin does in the application's database, which tests truncate and test processes share."""
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from importlib.resources import files
+from typing import Any, NamedTuple
+
+import psycopg
+from psycopg import errors
+
+from relay.config.dsn import dsn_fault
+from relay.errors import RelayError
+
+_SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
+_DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
+
+Topics = Mapping[str, Sequence[str]]
+
+
+class Job(NamedTuple):
+    """A job of the test, and why its last attempt failed."""
+
+    id: int
+    topic: str
+    status: str
+    destination: str | None
+    detail: str | None
+
+
+def libpq_dsn(dsn: str) -> str:
+    """Returns the DSN without the driver that SQLAlchemy's URLs name. Raises RelayError if libpq cannot read it."""
+    plain = _DRIVER.sub(r"\1", dsn)
+    if fault := dsn_fault(plain):
+        raise RelayError(f"outbox_dsn: {fault}")
+    return plain
+
+
+@contextlib.contextmanager
+def turn(dsn: str) -> Iterator[None]:
+    """Waits until no other test process has its turn in this database. Raises RelayError."""
+    with contextlib.closing(_connect(dsn)) as connection:
+        while True:
+            try:
+                connection.execute(_SQL["turn"])
+                break
+            except (errors.LockNotAvailable, errors.QueryCanceled):
+                connection.rollback()
+        yield
+
+
+class Jobs:
+    """The jobs that are committed after `begin`. One thread at a time may use it.
+
+    Its methods raise psycopg's LockNotAvailable if a table stays locked for a second.
+    """
+
+    def __init__(self, dsn: str, destinations: Topics) -> None:
+        self._connection = _connect(dsn)
+        self._destinations = destinations
+        self._newest: dict[str, object] = {}
+
+    def begin(self) -> None:
+        """Registers the destinations anew. Raises psycopg's UndefinedTable if the schema is missing."""
+        self._register(reset=True)
+        [(newest_id, newest_at)] = self._run("newest")
+        self._newest = {"newest_id": newest_id, "newest_at": newest_at}
+
+    def owns(self, job_id: int | None, key: str | None) -> bool:
+        """Whether this job is one of them."""
+        [(found,)] = self._run("owns", id=job_id, key=key)
+        return bool(found)
+
+    def read(self) -> list[Job]:
+        """Returns them in the order of their ids."""
+        return [Job(*row) for row in self._run("jobs")]
+
+    def repair(self) -> None:
+        """Registers the destinations that the test has deleted, and routes the jobs that were inserted meanwhile."""
+        self._register(reset=False)
+        self._run("route")
+
+    def delete_undelivered(self) -> None:
+        """Deletes those that are not delivered, unless the schema is gone."""
+        with contextlib.suppress(errors.UndefinedTable):
+            self._run("delete")
+
+    def close(self) -> None:
+        """Closes the connection."""
+        self._connection.close()
+
+    def _register(self, *, reset: bool) -> None:
+        for name, topics in self._destinations.items():
+            self._run("register", name=name, topics=list(topics), reset=reset)
+
+    def _run(self, statement: str, /, **values: object) -> list[Any]:
+        with self._connection.transaction():
+            self._connection.execute(_SQL["settings"])
+            cursor = self._connection.execute(_SQL[statement], {**self._newest, **values})
+            return cursor.fetchall() if cursor.description else []
+
+
+def _connect(dsn: str) -> psycopg.Connection:
+    try:
+        connection = psycopg.connect(dsn, prepare_threshold=None)
+    except psycopg.Error as error:
+        raise RelayError(f"cannot connect to outbox_dsn: {' '.join(str(error).split())}") from None
+    # A stricter level would keep a snapshot for the whole turn.
+    connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
+    return connection

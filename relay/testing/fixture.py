@@ -1,0 +1,189 @@
+"""The object that a test gets: it receives the test's deliveries, and explains those that are missing."""
+
+import base64
+import contextlib
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from email.message import Message
+from urllib.parse import urlsplit
+
+import pytest
+from psycopg import errors
+
+from relay.demo.listen import Behaviour, Listener, refusal
+from relay.demo.received import Received, number
+from relay.demo.sandbox import Sandbox
+from relay.errors import RelayError
+from relay.model.delivery import Answer
+from relay.rules.signing import secret_bytes
+from relay.testing.database import Job, Jobs, Topics
+from relay.testing.replica import Replica
+
+POLL_S = 0.02
+
+_LOCKED = "an open transaction locks the outbox: does the test, or its fixture, truncate a table without a commit?"
+_FINISHED = {"done", "discarded"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Planned(Behaviour):
+    """Fails the next requests with these statuses. A job that the test does not own is accepted and nothing else."""
+
+    owns: Callable[[int | None, str | None], bool]
+    statuses: deque[int] = field(default_factory=deque)
+
+    def answer(self, path: str, headers: Message, body: bytes, signature: str) -> Answer:
+        """Returns the answer to a request."""
+        if not self.owns(number(headers.get("Relay-Sequence")), headers.get("Idempotency-Key")):
+            return Answer(204, {}, b"")
+        if self.statuses:
+            return refusal(self.statuses.popleft(), "planned by fail_next")
+        return Behaviour.answer(self, path, headers, body, signature)
+
+
+class Outbox:
+    """The relay and its receiver, as a test sees them. Every method waits up to `timeout_s` seconds.
+
+    The relay delivers only between `begin` and `end`, so that it takes no job of another test process.
+    """
+
+    def __init__(self, dsn: str, sandbox: Sandbox, destinations: Topics) -> None:
+        self.timeout_s = 10.0
+        #: The signing secret, for a receiver under test.
+        self.secret = "whsec_" + base64.b64encode(os.urandom(32)).decode()
+        self._keys = (secret_bytes(self.secret),)
+        self._dsn = dsn
+        self._destinations = destinations
+        # Its lock also guards `_jobs`, which the receiver's threads use.
+        self._arrived = threading.Condition()
+        self._jobs: Jobs | None = None
+        self._deliveries: list[Received] = []
+        self._planned: deque[int] = deque()
+        self._listener = Listener(0, Behaviour(), self._record)
+        try:
+            self._replica = Replica(sandbox, dsn, self.secret, self._listener.url, destinations)
+        except BaseException:
+            self._listener.server_close()
+            raise
+        threading.Thread(target=self._listener.run, daemon=True).start()
+
+    def delivered(self, topic: str) -> Received:
+        """Waits for the next delivery with this topic that was answered 2xx, and returns it."""
+        with self._arrived:
+            self._wait(lambda: self._next(topic) is not None)
+            if (found := self._next(topic)) is not None:
+                self._deliveries.remove(found)
+                return found
+            others = ", ".join(str(each.topic) for each in self._deliveries) or "nothing"
+            pytest.fail(f"no {topic} within {self.timeout_s:g} s; delivered: {others}; {self._state()}", pytrace=False)
+
+    def fail_next(self, status: int = 500, *, times: int = 1) -> None:
+        """Answers the next requests with this status."""
+        self._planned.extend([status] * times)
+
+    def forward_to(self, url: str, *, duplicate: bool = False) -> None:
+        """Lets a receiver under test answer from now on. With `duplicate` it gets each request twice."""
+        self._listener.behaviour = _Planned(
+            self._keys, forward=urlsplit(url), duplicate=float(duplicate), owns=self._owns, statuses=self._planned
+        )
+
+    def nothing_waits(self) -> None:
+        """Waits until every job of this test is delivered."""
+        with self._arrived:
+            if not self._wait(lambda: all(job.status in _FINISHED for job in self._current().read())):
+                pytest.fail(f"not everything is delivered after {self.timeout_s:g} s; {self._state()}", pytrace=False)
+
+    def begin(self) -> None:
+        """Forgets the deliveries and jobs of earlier tests, and starts to deliver. Raises RelayError."""
+        with contextlib.ExitStack() as cleanup:
+            jobs = cleanup.enter_context(contextlib.closing(Jobs(self._dsn, self._destinations)))
+            try:
+                _patiently(jobs.begin)
+            except errors.UndefinedTable:
+                self._replica.migrate()
+                _patiently(jobs.begin)
+            self._planned.clear()
+            self._deliveries.clear()
+            self._listener.forget()
+            self._listener.behaviour = _Planned(self._keys, owns=self._owns, statuses=self._planned)
+            self._jobs = jobs
+            cleanup.pop_all()
+        self._replica.serve(self._destinations)
+
+    def end(self) -> None:
+        """Stops delivering, and deletes the jobs that the test left unfinished. Raises RelayError."""
+        with self._arrived:
+            jobs, self._jobs = self._jobs, None
+        if jobs is not None:
+            with contextlib.closing(jobs):
+                self._replica.serve({})
+                _patiently(jobs.delete_undelivered)
+
+    def close(self) -> None:
+        """Stops the receiver."""
+        self._listener.shutdown()
+        self._listener.server_close()
+
+    def _current(self) -> Jobs:
+        if self._jobs is None:
+            raise RelayError("the test that requested this outbox has ended; request the fixture `outbox` again")
+        return self._jobs
+
+    def _wait(self, done: Callable[[], bool]) -> bool:
+        give_up = time.monotonic() + self.timeout_s
+        while True:
+            with contextlib.suppress(errors.LockNotAvailable):
+                if done():
+                    return True
+                self._current().repair()
+            if time.monotonic() > give_up:
+                return False
+            self._arrived.wait(POLL_S)
+
+    def _owns(self, job_id: int | None, key: str | None) -> bool:
+        while True:
+            with self._arrived, contextlib.suppress(errors.LockNotAvailable):
+                return self._jobs is not None and self._jobs.owns(job_id, key)
+            time.sleep(POLL_S)
+
+    def _record(self, received: Received) -> str:
+        if not received.duplicate and self._owns(received.sequence, received.key):
+            with self._arrived:
+                self._deliveries.append(received)
+                self._arrived.notify_all()
+        # pytest shows it if the test fails.
+        return received.as_text()
+
+    def _next(self, topic: str) -> Received | None:
+        accepted = (each for each in self._deliveries if each.status and 200 <= each.status <= 299)
+        return next((each for each in accepted if each.topic == topic), None)
+
+    def _state(self) -> str:
+        """Says what is known about the jobs of this test."""
+        try:
+            jobs = self._current().read()
+        except errors.LockNotAvailable:
+            return _LOCKED
+        if not jobs:
+            return "no job was committed: does the test, or its fixture, roll its transaction back, or delete the job?"
+        return "; ".join(_described(job) for job in jobs if job.status not in _FINISHED) or "no job waits"
+
+
+def _described(job: Job) -> str:
+    if job.destination is None:
+        return f"job {job.id} ({job.topic}) is {job.status}: no topic in outbox_destinations matches"
+    why = f": {job.detail}" if job.detail else ""
+    return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{why}"
+
+
+def _patiently(step: Callable[[], None]) -> None:
+    """Tries for ten seconds to get the locks that `step` needs."""
+    for _ in range(10):
+        with contextlib.suppress(errors.LockNotAvailable):
+            step()
+            return
+    raise RelayError(_LOCKED)

@@ -1,0 +1,15 @@
+-- Returns the jobs that are newer than the result of newest.sql, each with the reason of its last failure. An attempt
+-- from before the job belongs to a truncated job with the same id.
+--
+-- locks   none.
+-- index   attempt_pkey; none for the jobs: a test database is small.
+-- order   id.
+SELECT j.id, j.topic, j.status, j.destination,
+       (SELECT a.detail
+          FROM outbox.attempt a
+         WHERE a.job_id = j.id AND a.failed_at >= j.created_at
+         ORDER BY a.claim DESC
+         LIMIT 1)
+  FROM outbox.job j
+ WHERE j.id > %(newest_id)s OR j.created_at > %(newest_at)s
+ ORDER BY j.id
