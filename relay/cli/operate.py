@@ -6,6 +6,7 @@ import click
 
 from relay.cli import output
 from relay.cli.dead import dead
+from relay.cli.ids import advance_ids
 from relay.cli.job import job
 from relay.cli.options import (
     JOB_ID,
@@ -246,4 +247,5 @@ COMMANDS: tuple[click.Command, ...] = (
     resume,
     tail,
     operations,
+    advance_ids,
 )

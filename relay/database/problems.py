@@ -33,7 +33,7 @@ _SENTENCES = {
 }
 _REUSED_IDS = (
     "outbox.{table} would give the id {next} again, though ids up to {highest} were used: the database would refuse "
-    "new rows, or new jobs would overtake older ones; as the owner, SELECT setval('outbox.{table}_id_seq', {highest})"
+    "new rows, or new jobs would overtake older ones; run `relay advance-ids`"
 )
 STANDBY_ADVICE = (
     "name the primary in database.dsn, or all hosts and target_session_attrs=read-write; if there is none, a "

@@ -212,9 +212,9 @@ async def test_a_sequence_that_would_repeat_an_id_is_a_fault(relay: Relay, conne
     result = await relay("check", "--json")
     level, sentence = findings(result)["tables"]
     assert (result.code, level) == (1, "fault")
-    await connection.execute(sentence.partition("as the owner, ")[2].encode())
+    assert (await relay(sentence.partition("run `relay ")[2].rstrip("`"))).code == 0
     assert findings(await relay("check", "--json"))["tables"][0] == "ok"
-    assert await rows(connection, insert) == [(6,)]
+    assert await rows(connection, insert) > [(5,)]
 
 
 async def test_a_disabled_trigger_is_a_fault(relay: Relay, connection: Connection) -> None:

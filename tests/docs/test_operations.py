@@ -22,6 +22,7 @@ from relay.demo.sandbox import Sandbox
 from relay.errors import SchemaError
 from tests.conftest import MAJOR, OPTIONS, Connection
 from tests.docs.pages import ROOT, blocks, inline_code, snippet, table, text
+from tests.harness.command import run_relay
 from tests.harness.postgres import Postgres
 from tests.majors import binaries
 from tests.schema.restored import dump, restore
@@ -85,16 +86,6 @@ async def test_the_query_for_vacuum_finds_an_open_transaction(connection: Connec
         await other.execute("SELECT 1 FROM outbox.job")
         cursor = await connection.execute(snippet(PAGE, "sql vacuum").encode())
         assert f"session {other.info.backend_pid}" in [row[0] for row in await cursor.fetchall()]
-
-
-@pytest.mark.parametrize("jobs", [0, 3])
-async def test_after_the_statement_for_a_failover_no_id_is_drawn_again(connection: Connection, jobs: int) -> None:
-    insert = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}') RETURNING id"
-    for _ in range(jobs):
-        await connection.execute(insert)
-    await connection.execute(snippet(PAGE, "sql sequence").encode())
-    cursor = await connection.execute(insert)
-    assert await cursor.fetchone() == (1_000_001 + jobs,)
 
 
 async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Connection) -> None:
@@ -206,16 +197,14 @@ async def test_after_logical_replication_new_jobs_have_higher_ids(
         assert await compare(new) == await compare(old)
 
         await _assert_refused(new)
-        cursor = before.execute(snippet(PAGE, "sql sequences").encode())
-        for (statement,) in cursor.fetchall():
-            after.execute(statement.encode())
+        assert (await run_relay(["advance-ids"], {"RELAY_DATABASE_DSN": new}, tmp_path))[0] == 0
         after.execute("DROP SUBSCRIPTION green")
         async with Database(new, name="operations") as connections:
             await refuse_problems(await compare(new), connections)
-        assert after.execute(insert).fetchall() == [(1_000_005,)]
+        assert after.execute(insert).fetchall() > before.execute(insert).fetchall()
 
 
 async def _assert_refused(dsn: str) -> None:
     async with Database(dsn, name="operations") as connections:
-        with pytest.raises(SchemaError, match=r"would give the id 1 again, .* SELECT setval\('outbox.job_id_seq', 4\)"):
+        with pytest.raises(SchemaError, match=r"would give the id 1 again, .* run `relay advance-ids`"):
             await refuse_problems(await compare(dsn), connections)

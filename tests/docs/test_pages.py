@@ -41,7 +41,7 @@ def _anchors(page: Path) -> list[str]:
 
 @pytest.mark.parametrize("path", PATHS)
 def test_every_verb_that_a_page_names_exists(path: str) -> None:
-    named = re.findall(r"(?:`|^\$ )relay((?: [a-z]+)+)", text(path), re.MULTILINE)
+    named = re.findall(r"(?:`|^\$ )relay((?: [a-z][a-z-]*)+)", text(path), re.MULTILINE)
     for words in named:
         command: click.Command = main
         for word in words.split():

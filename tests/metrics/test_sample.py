@@ -316,7 +316,7 @@ def first_line(name: str) -> bytes:
     [
         ("ALTER TABLE {} ENABLE ROW LEVEL SECURITY", "ALTER TABLE {} DISABLE ROW LEVEL SECURITY", "hides rows"),
         ("CREATE RULE lost AS ON UPDATE TO {} DO INSTEAD NOTHING", "DROP RULE lost ON {}", "DROP RULE lost"),
-        ("ALTER TABLE {} ALTER id RESTART", "SELECT setval('outbox.job_id_seq', 9)", "setval('outbox.job_id_seq'"),
+        ("ALTER TABLE {} ALTER id RESTART", "SELECT setval('outbox.job_id_seq', 9)", "`relay advance-ids`"),
     ],
 )
 async def test_an_obstacle_makes_the_schema_unusable_until_removed(

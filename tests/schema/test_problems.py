@@ -9,6 +9,7 @@ from relay.database.exchange import Exchange
 from relay.database.migration import Comparison
 from relay.database.pool import SQL, Database, Transaction
 from relay.database.problems import Problem, add_problems, catalog_problems, sequence_problems
+from relay.operator.ids import advance_ids
 from tests.harness.postgres import Postgres
 from tests.schema.rows import Connection, connected, insert
 from tests.schema.test_packaging import relay
@@ -146,7 +147,7 @@ async def behind(dsn: str) -> list[str]:
         return [each.sentence for each in await sequence_problems(transaction)]
 
 
-async def test_the_suggested_statement_repairs_a_reset_sequence(copy: str) -> None:
+async def test_the_suggested_command_repairs_a_reset_sequence(copy: str) -> None:
     async with connected(copy) as connection:
         for _ in range(3):
             await insert(connection)
@@ -154,17 +155,29 @@ async def test_the_suggested_statement_repairs_a_reset_sequence(copy: str) -> No
         await connection.execute("SELECT setval('outbox.job_id_seq', 3, false)")
         [sentence] = await behind(copy)
         assert "outbox.job would give the id 3 again, though ids up to 3 were used" in sentence
-        statement = sentence.rpartition("as the owner, ")[2]
-        await connection.execute(statement.encode())
+        assert sentence.endswith("run `relay advance-ids`")
+        async with Database(copy.replace("postgres@", "schema_relay@"), name="operator") as connections:
+            advanced = await advance_ids(connections, past=None, actor="me", why=None)
         assert await behind(copy) == []
-        assert await insert(connection) == 4
+        assert await insert(connection) == advanced.to_id + 1
+
+
+async def test_ids_that_a_running_backfill_has_reserved_count(copy: str) -> None:
+    async with connected(copy) as connection:
+        await connection.execute(
+            "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('new', 'old', 5, 9)"
+        )
+        [sentence] = await behind(copy)
+        assert "ids up to 9 were used" in sentence
+        await connection.execute("UPDATE outbox.backfill SET ended_at = now()")
+        assert await behind(copy) == []
 
 
 async def test_ids_of_deleted_jobs_count_if_an_operation_names_them(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('me', 'cancel', 7)")
     [sentence] = await behind(copy)
-    assert "setval('outbox.job_id_seq', 7)" in sentence
+    assert "outbox.job would give the id 1 again, though ids up to 7 were used" in sentence
 
 
 async def test_the_sequence_of_operations_is_checked_too(copy: str) -> None:
@@ -172,7 +185,7 @@ async def test_the_sequence_of_operations_is_checked_too(copy: str) -> None:
         await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('me', 'sync')")
         await connection.execute("ALTER TABLE outbox.operation ALTER id RESTART")
     [sentence] = await behind(copy)
-    assert "setval('outbox.operation_id_seq', 1)" in sentence
+    assert "outbox.operation would give the id 1 again" in sentence
 
 
 @pytest.mark.parametrize(

@@ -76,8 +76,10 @@ PRODUCER_REFUSED = [
     "INSERT INTO outbox.routing_failure (job_id) VALUES (1)",
     "SELECT outbox.subscribers('x')",
     "SELECT outbox.route_unrouted('{1}')",
+    "SELECT outbox.advance_ids(NULL)",
 ]
 VIEWER_REFUSED = [
+    "SELECT outbox.advance_ids(NULL)",
     *(text for text in PRODUCER_REFUSED if not text.startswith(("SELECT", "COPY")) or "val(" in text),
     "SELECT id FROM outbox.job FOR UPDATE",
     "INSERT INTO outbox.job (topic, payload) VALUES ('x', '{}')",

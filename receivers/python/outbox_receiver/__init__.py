@@ -104,6 +104,9 @@ def psycopg(event: Event, *, drop_older: bool = False) -> tuple[LiteralString, l
 
     The statement returns a row if the event is to be processed, and none if it is a copy. With `drop_older`, it also
     returns none if a later event of the entity was processed, unless an operator sent the older one again.
+
+    Warning: after a restore or a failover, the sender's database can give new events lower numbers than earlier ones,
+    and `drop_older` then drops them without an error. Its operator must run `relay advance-ids` to prevent that.
     """
     statement, values = _insert(event, drop_older=drop_older)
     return statement.format("%s", "%s", "%s", "%s"), values

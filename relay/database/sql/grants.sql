@@ -30,6 +30,7 @@ BEGIN
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.route_unrouted, outbox.longest_wait_s, outbox.write_event,
                               outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill
        TO outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.advance_ids TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.longest_wait_s TO outbox_reader;
 
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
