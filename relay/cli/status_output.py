@@ -4,6 +4,7 @@ from relay.cli.output import capped, table
 from relay.operator.configured import Configured, DestinationView
 from relay.operator.status import DestinationStatus, Status, WaitingLane
 from relay.operator.traffic import Traffic
+from relay.rules.fingerprints import described
 from relay.rules.text import counted, escaped
 from relay.rules.times import duration, instant
 
@@ -30,6 +31,7 @@ def status_text(status: Status) -> str:
     if status.unrouted:
         unrouted = counted(status.unrouted, "unrouted job", cap=status.cap)
         lines.append(f"{unrouted}: inserted when no destination subscribed to the topic")
+    lines += [escaped(f"{d.name}: {described(d.disagreement)}") for d in status.destinations if d.disagreement]
     replicas = [f"{escaped(each.name)} ({each.version}, {duration(each.connected_s)})" for each in status.replicas]
     return "\n".join([*lines, f"replicas: {', '.join(replicas) or 'none connected'}"])
 
@@ -40,6 +42,7 @@ def destination_text(view: DestinationView, cap: int) -> str:
     error = status.condition.error if status.condition else None
     facts = [
         ("state", status.remark or "sending"),
+        ("disagreement", described(status.disagreement) if status.disagreement else None),
         ("last error", f"{instant(error.at)} {error.error_class}: {error.detail}" if error else None),
         ("trace", error.trace_id if error else None),
         ("due", capped(status.due, cap)),

@@ -2,12 +2,28 @@
 
 import time
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from relay import __version__
+from relay.database.fingerprints import Fingerprints
 from relay.database.pool import Database
 from relay.database.rows import as_jsonb
 from relay.model.destination import Destination
 from relay.model.fleet import Peer
+
+
+class _BeatRow(NamedTuple):
+    """A row of beat.sql."""
+
+    name: str
+    knows: bool
+    rate_totals: Mapping[str, float]
+    held: Mapping[str, float] | None
+    to_compare: Sequence[str]
+    woken: int
+    resumed: Mapping[str, float] | None
+    idle: int | None
+    routing_failed: bool
 
 
 class Fleet:
@@ -24,6 +40,12 @@ class Fleet:
         self.routing_failed = False
         # Deliveries that could not be recorded, since another session had their destination locked.
         self._missed: list[tuple[Destination, str | None]] = []
+        self._fingerprints = Fingerprints()
+        # The fingerprints of single destinations that the row has; None if that is not known.
+        self._stored: object = None
+        # As of the last beat.
+        self._to_compare: Sequence[str] = ()
+        self._alone = True
         self.configure(destinations)
 
     def configure(self, destinations: Sequence[Destination]) -> None:
@@ -33,6 +55,7 @@ class Fleet:
             "destinations": sorted(each.name for each in destinations),
             "rate_totals": as_jsonb(rate_totals),
         }
+        self._fingerprints.configure(destinations)
         self._joined = False
 
     async def beat(self, state: Mapping[str, object], *, idle: bool) -> list[Peer]:
@@ -40,14 +63,23 @@ class Fleet:
 
         `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too.
         """
-        beat = ("beat", {"name": self.name, "state": as_jsonb(state), "idle": idle})
-        [found] = await self._database.transact(beat) if self._joined else [[]]
+        found = await self._beat(state, idle=idle) if self._joined else []
         if not found:
             await self._join()
-            [found] = await self._database.transact(beat)
-        self.resumed = next((resumed or {} for *_, resumed, _, _ in found), {})
-        self.routing_failed = any(failed for *_, failed in found)
-        return [Peer(name, knows, rate_totals, held or {}) for name, knows, rate_totals, held, *_ in found]
+            found = await self._beat(state, idle=idle)
+        own = next((row for row in found if row.name == self.name), None)
+        self._to_compare = own.to_compare if own else ()
+        self.resumed = (own.resumed or {}) if own else {}
+        self.routing_failed = own is not None and own.routing_failed
+        self._alone = len(found) < 2
+        return [Peer(row.name, row.knows, row.rate_totals, row.held or {}) for row in found]
+
+    async def fingerprint(self, now_epoch_s: float) -> None:
+        """Computes the fingerprints that the last beat showed to be missing; the next beat publishes them.
+
+        Raises ValueError if OpenSSL refuses scrypt, as it does in FIPS mode.
+        """
+        await self._fingerprints.update(self._to_compare, now_epoch_s, alone=self._alone)
 
     async def report(self, outcomes: Sequence[tuple[Destination, str | None]]) -> list[tuple[str, str]]:
         """Records which destinations fail, and pauses those that have failed for their `pause_after_s`.
@@ -75,9 +107,25 @@ class Fleet:
         """Deletes the row, since this replica starts no more jobs. Lowers the idle flag if this replica was `idle`."""
         await self._database.transact(("leave", {"name": self.name, "idle": idle}))
 
+    async def _beat(self, state: Mapping[str, object], *, idle: bool) -> list[_BeatRow]:
+        of_each = self._fingerprints.of_each
+        parameters = {
+            "name": self.name,
+            "state": as_jsonb(state),
+            "idle": idle,
+            "fingerprint": self._fingerprints.of_all,
+            # Those of thousands of destinations are too large to be written with every beat.
+            "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
+        }
+        [found] = await self._database.transact(("beat", parameters))
+        self._stored = of_each
+        return [_BeatRow(*row) for row in found]
+
     async def _join(self) -> None:
         published = self._published
         process = {"name": self.name, "version": __version__, "running_s": time.monotonic() - self._started_s}
-        await self._database.transact(("join", {**process, **published}))
+        self._stored = None
+        [[(salt,)]] = await self._database.transact(("join", {**process, **published}))
+        self._fingerprints.use_salt(salt)
         # `configure` may have been called meanwhile.
         self._joined = published is self._published

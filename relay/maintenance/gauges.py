@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from relay.database.clock import Clock
+from relay.database.fingerprints import FINGERPRINTS, disagreements
 from relay.database.migration import Comparison, judge, migrations
 from relay.database.pool import Database, Transaction
 from relay.database.problems import add_problems
@@ -115,16 +116,19 @@ def cap_of_each(registered: int) -> int:
 
 async def _take(transaction: Transaction) -> list[Gauge]:
     """Returns a new sample, without the gauges that are 0: thousands of destinations may have no jobs."""
-    cap = cap_of_each(len(await transaction.fetch("registry", {})))
+    [(registered, compared)] = await transaction.fetch("sample_scope", {})
+    cap = cap_of_each(registered)
     status = [DestinationStatus(*row) for row in await transaction.fetch("status", {"cap": cap, "running": False})]
     names = [each.name for each in status]
     some = {"destinations": names, "walk": share(LANES, len(names)), "show": None, "cap": BEHIND, "retired": False}
     lanes = [WaitingLane(*row) for row in await transaction.fetch("lanes", some)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
     [(held_s, held_transactions, dead_tuples)] = await transaction.fetch("vacuum", {})
+    disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])
     return [
         *(gauge for each in status for gauge in _of_destination(each)),
         *_of_lanes(lanes),
+        *(Gauge("relay.destination.disagreement", name, "", 1.0) for name in disagreeing),
         Gauge("relay.jobs.unrouted", "", "", unrouted),
         Gauge("relay.vacuum.held", "", "", held_s),
         Gauge("relay.vacuum.horizon", "", "", held_transactions),

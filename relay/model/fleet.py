@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Literal
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,3 +18,25 @@ class Peer:
     knows: bool
     rate_totals: Mapping[str, float]
     held: Mapping[str, float]
+
+
+@dataclass(frozen=True, slots=True)
+class Fingerprint:
+    """The hashes of a destination's URL and signing secrets, which `replica` published `age_s` seconds ago."""
+
+    replica: str
+    url: str
+    secrets: frozenset[str]
+    age_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Disagreement:
+    """Live replicas have disagreed `about` a destination for `for_s` seconds.
+
+    Each of the `groups` has the names of replicas that agree with each other.
+    """
+
+    about: list[Literal["url", "secrets"]]
+    groups: list[list[str]]
+    for_s: float

@@ -8,6 +8,7 @@ from typing import Literal
 from relay.config import Settings, load, warnings
 from relay.database import clock, notifications
 from relay.database.faults import PRIVILEGE_MISSING, STANDBY, UNAVAILABLE
+from relay.database.fingerprints import FINGERPRINTS, disagreements
 from relay.database.migrate import compare
 from relay.database.pool import Database, server_name
 from relay.database.problems import STANDBY_ADVICE, Problem, catalog_problems, sequence_problems
@@ -15,6 +16,7 @@ from relay.database.schema_diff import diff_schema
 from relay.errors import ConfigError, DatabaseUnavailableError
 from relay.model.destination import Destination, PrivateKey
 from relay.operator.registry import Backfill, Destinations, RegisteredDestination
+from relay.rules.fingerprints import described
 from relay.rules.signing import public_key
 from relay.rules.text import counted
 
@@ -146,9 +148,9 @@ async def _connected(
         if not found and not behind:
             yield Finding("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
         yield _registry(await registry.registered(), destinations, settings.destination_names())
-        for backfill in await registry.backfills():
-            if not backfill.ended:
-                yield _unfinished(backfill)
+        unfinished = [_unfinished(each) for each in await registry.backfills() if not each.ended]
+        for finding in (*unfinished, *await _disagreements(database)):
+            yield finding
 
 
 async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:
@@ -206,6 +208,12 @@ def _registry(
     if not differences:
         return Finding("registry", "ok", "matches the configuration")
     return Finding("registry", "warning", "; ".join(differences))
+
+
+async def _disagreements(database: Database) -> list[Finding]:
+    """Warnings, since a fault would stop the deployment that ends the disagreement."""
+    [rows] = await database.transact(FINGERPRINTS)
+    return [Finding("replicas", "warning", f"{name}: {described(each)}") for name, each in disagreements(rows).items()]
 
 
 def _unfinished(backfill: Backfill) -> Finding:

@@ -4,7 +4,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Literal
 
+from relay.database.fingerprints import FINGERPRINTS, disagreements
 from relay.database.pool import Database
+from relay.model.fleet import Disagreement
 from relay.operator.traffic import Traffic, recent
 from relay.rules.condition import Condition, obstacle, summarise
 from relay.rules.text import counted
@@ -26,7 +28,7 @@ class DestinationStatus:
     `later` jobs are scheduled, or wait for a retry. `standing_lanes` are blocked by a dead job. A count of `cap`
     means "or more". So does any count of `blocked` if `blocked_more` is set. `condition` is what the live replicas know
     of it, None if no replica is connected. `last_5_min` and `last_hour` have the attempts of all replicas, None without
-    any.
+    any. `disagreement` is None unless live replicas have had different URLs or secrets for longer than a rollout.
     """
 
     name: str
@@ -45,6 +47,7 @@ class DestinationStatus:
     condition: Condition | None = None
     last_5_min: Traffic | None = None
     last_hour: Traffic | None = None
+    disagreement: Disagreement | None = None
 
     @property
     def remark(self) -> str | None:
@@ -132,20 +135,22 @@ class Forecast:
 async def status(database: Database, registered: int) -> Status:
     """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
-    found, unrouted, replicas, published, attempts = await database.transact(
+    found, unrouted, replicas, published, attempts, fingerprints = await database.transact(
         ("status", {"cap": cap, "running": True}),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
         ("conditions", {"destinations": None}),
         ("traffic_recent", {}),
+        FINGERPRINTS,
     )
     known = {name: summarise(*columns) for name, *columns in published}
     traffic = recent(attempts)
+    disagreeing = disagreements(fingerprints)
     destinations = [
         DestinationStatus(
             *[
                 *(name, *columns, known.get(name, Condition()) if replicas else None),
-                *(traffic.get((name, 5)), traffic.get((name, 60))),
+                *(traffic.get((name, 5)), traffic.get((name, 60)), disagreeing.get(name)),
             ]
         )
         for name, *columns in found

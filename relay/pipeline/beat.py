@@ -44,6 +44,7 @@ class Beat:
         self._clock = clock
         self._resumed: Mapping[str, float] = {}
         self._reported_s = -math.inf
+        self._fingerprints_failed = False
 
     async def step(self) -> float:
         """Sends one beat; returns the seconds until the next one."""
@@ -59,7 +60,17 @@ class Beat:
         for name, why in await self._fleet.report([each for each in outcomes if each is not None]):
             event(logging.WARNING, "destination_paused", destination=name, why=why)
         self._reported_s = sent_s
+        await self._fingerprint()
         return BEAT_S
+
+    async def _fingerprint(self) -> None:
+        """A replica that cannot compute fingerprints is not compared with the others, and still delivers."""
+        try:
+            await self._fleet.fingerprint(self._clock.epoch_s())
+        except ValueError as error:
+            if not self._fingerprints_failed:
+                event(logging.WARNING, "fingerprints_failed", why=str(error))
+            self._fingerprints_failed = True
 
     def _state(self) -> dict[str, dict[str, object]]:
         """What is not normal, by destination. The waits that others have to respect come first."""

@@ -229,6 +229,7 @@ INSTRUMENTS = (
     _sampled("relay.lanes.waiting", "{job}", _REASON, "Jobs that wait in blocked lanes, by reason."),
     _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks a lane, by reason."),
     _sampled("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
+    _sampled("relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."),
     _sampled("relay.jobs.unrouted", "{job}", (), "Jobs with a topic that no destination subscribes to."),
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),
     _sampled("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),

@@ -22,6 +22,7 @@ from tests.docs.pages import ROOT, inline_code, table
 from tests.metrics.scrape import Scrape, Web
 from tests.receiver import Arrival, Receiver, status
 from tests.service.replica import Installation
+from tests.store.fleets import disagree
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
@@ -38,6 +39,7 @@ TROUBLE = {
     "RelayLanesBlocked",
     "RelayLeasesLost",
     "RelayOrphanedJobs",
+    "RelayReplicasDisagree",
     "RelayUnroutedGrowing",
     "RelayVacuumHeldBack",
 }
@@ -244,6 +246,7 @@ async def troubled(
     await insert(connection, "nobody")
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('elsewhere')")
     await insert(connection, "elsewhere")
+    await disagree(connection, "closed")
     async with await type(connection).connect(database) as idle:
         await idle.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await idle.execute("SELECT 1 FROM outbox.job")
@@ -255,6 +258,7 @@ async def troubled(
                 and s.value("relay_backlog_age_seconds", destination="slow") > 0
                 and s.value("relay_slots_used", destination="slow") == 1
                 and s.value("relay_destination_paused", destination="closed") == 1
+                and s.value("relay_destination_disagreement", destination="closed") == 1
             )
         )
         since_s = time.monotonic()

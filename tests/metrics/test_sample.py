@@ -291,8 +291,9 @@ async def test_all_scrapes_of_an_interval_share_one_sample(
         await connection.execute(f"ALTER DATABASE {database} RESET log_statement".encode())
     executed = log.read_bytes()[before:]
     assert executed.count(first_line("sample")) == 2
-    for statement in ("status", "lanes", "unrouted", "vacuum", "sample_write"):
+    for statement in ("sample_scope", "status", "lanes", "unrouted", "vacuum", "sample_write"):
         assert executed.count(first_line(statement)) == 1, statement
+    assert executed.count(first_line("fingerprints")) == 0
 
 
 async def test_after_two_slow_samples_the_next_one_is_postponed(

@@ -163,3 +163,15 @@ async def test_a_replica_without_a_reply_gives_up_its_share(
     with pytest.raises(AttributeError):
         await one.beat.step()
     assert one.share_per_s() == 0
+
+
+async def test_beats_go_on_where_openssl_refuses_scrypt(
+    connections: Database, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def refuse(*_, **__):
+        raise ValueError("[digital envelope routines] unsupported")
+
+    monkeypatch.setattr("hashlib.scrypt", refuse)
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    assert [await each.beat.step() for each in (one, two, two)] == [BEAT_S] * 3
+    assert [each.msg for each in caplog.records] == ["fingerprints_failed"]

@@ -12,6 +12,7 @@ from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection
 from tests.receiver import Receiver, status
+from tests.store.fleets import disagree
 from tests.web.seed import Seeded, one, record_traffic
 from tests.web.site import TOKENS, Site, form_token, site
 
@@ -285,3 +286,10 @@ async def test_a_test_delivery_is_explained(admin: httpx.AsyncClient, dashboard:
     assert [each.headers["Relay-Topic"] for each in receiver.arrivals] == ["relay.ping"]
     assert "Not delivered: 404 Not Found" in page
     assert "has nothing at this path" in page
+
+
+async def test_replicas_that_disagree_need_attention(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    assert "different URLs" not in (await admin.get("/admin/")).text
+    await disagree(connection, "billing")
+    assert "billing</a>: replicas have had different URLs" in (await admin.get("/admin/")).text

@@ -120,6 +120,14 @@ groups:
         annotations:
           summary: The configuration on disk is invalid; replicas keep the previous one
 
+      - alert: RelayReplicasDisagree
+        # The gauge has waited for the end of a rollout. The range bridges samples by older replicas, which lack it.
+        expr: max by (namespace, job, destination) (max_over_time(relay_destination_disagreement[5m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Replicas have different URLs or signing secrets for {{ $labels.destination }}, and split its jobs between them
+
       - alert: RelayPollingOnly
         expr: min by (namespace, job) (relay_listen_connected) < 1
         for: 10m

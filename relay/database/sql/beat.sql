@@ -6,6 +6,9 @@
 -- destinations for which an operator ended all waits within the last 15 s (resume_now.sql), and when. Their waits are
 -- missing in `held`, since another replica may not have read that yet.
 --
+-- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
+-- see relay/database/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
+--
 -- It also ends the pauses whose time is over (pause.sql) and wakes the replicas for these destinations (wake.sql). With
 -- `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_failed.sql has work; it is read here,
 -- so that an idle replica needs no statement for it.
@@ -16,9 +19,10 @@
 WITH beat AS (
     UPDATE outbox.replica r
        -- least() ignores NULL, and replaces a time in the future, from which the clock was set back.
-       SET seen_at = now(), joined_at = least(r.joined_at, now()), state = %(state)s
+       SET seen_at = now(), joined_at = least(r.joined_at, now()), state = %(state)s,
+           fingerprint = %(fingerprint)s, fingerprints = coalesce(%(fingerprints)s, r.fingerprints)
      WHERE r.name = %(name)s AND r.seen_at > now() - interval '15 s'
-    RETURNING r.name, r.joined_at
+    RETURNING r.name, r.joined_at, r.fingerprint
 ),
 ended AS (
     UPDATE outbox.destination d
@@ -45,6 +49,14 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
            AND NOT EXISTS (SELECT
                              FROM outbox.destination d
                             WHERE d.name = s.key AND d.resumed_at > now() - interval '15 s')) AS held,
+       CASE WHEN r.name = b.name
+            THEN ARRAY(SELECT unnest(o.destinations)
+                         FROM outbox.replica o
+                        WHERE o.seen_at > now() - interval '15 s' AND o.name <> b.name AND o.fingerprint <> b.fingerprint
+                    INTERSECT
+                       SELECT unnest(r.destinations)
+                        ORDER BY 1)
+       END AS to_compare,
        (SELECT count(pg_notify('outbox', e.name)) FROM ended e) AS woken,
        (SELECT jsonb_object_agg(d.name, extract(epoch FROM d.resumed_at))
           FROM outbox.destination d

@@ -3,8 +3,11 @@
 --
 -- The next beat sets `joined_at`. It starts after this row is committed, so that every replica seen later has read it.
 --
+-- Returns the salt of the fingerprints: the time of the first migration, which is the same for all replicas of this
+-- database and differs between databases.
+--
 -- locks   the row, and the expired ones.
--- index   replica_pkey.
+-- index   replica_pkey; migration_pkey.
 WITH expired AS (
     DELETE FROM outbox.replica r WHERE r.seen_at < now() - interval '1 minute' AND r.name <> %(name)s
 )
@@ -12,3 +15,4 @@ INSERT INTO outbox.replica AS r (name, version, started_at, destinations, rate_t
 VALUES (%(name)s, %(version)s, now() - %(running_s)s::float8 * interval '1 s', %(destinations)s::text[], %(rate_totals)s)
     ON CONFLICT (name) DO UPDATE
        SET seen_at = now(), joined_at = NULL, destinations = excluded.destinations, rate_totals = excluded.rate_totals
+RETURNING (SELECT extract(epoch FROM m.applied_at)::text FROM outbox.migration m WHERE m.version = 1) AS salt

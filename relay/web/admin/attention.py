@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from relay.operator.configured import DestinationView
+from relay.rules.fingerprints import described
 from relay.rules.text import counted
 from relay.rules.times import duration
 from relay.web.admin.service import Overview
@@ -34,6 +35,8 @@ def _about(each: DestinationView, cap: int) -> Iterator[Remark]:
     status, name = each.status, each.status.name
     if status.remark and not status.retired:
         yield Remark(name, status.remark)
+    if status.disagreement:
+        yield Remark(name, described(status.disagreement))
     if status.dead:
         blocked = counted(status.standing_lanes, "entity", "entities", cap=cap)
         blocking = f", blocking {blocked}" if status.standing_lanes else ""

@@ -1,0 +1,69 @@
+"""What replicas compare of a destination, and when they disagree."""
+
+import hashlib
+from dataclasses import replace
+
+import pytest
+
+from relay.model.destination import Destination, OAuth2, PrivateKey, Signature
+from relay.model.fleet import Disagreement, Fingerprint
+from relay.rules.fingerprints import disagreement, fingerprints_of, target
+
+SHOP = Destination("shop", "https://shop.example/hook", secrets=(b"old", b"new"))
+
+
+def published(*replicas):
+    """Replicas a, b, c …, each written as its URL and its secrets; each is 100 s younger than the one before."""
+    return [
+        Fingerprint("abcd"[number], each.split()[0], frozenset(each.split()[1:]), 1000.0 - 100 * number)
+        for number, each in enumerate(replicas)
+    ]
+
+
+@pytest.mark.parametrize(
+    "replicas", [("u",), ("u", "u"), ("u old", "u old"), ("u old", "u old new"), ("u old new", "u new", "u new")]
+)
+def test_replicas_with_one_url_and_a_common_secret_agree(replicas):
+    assert disagreement(published(*replicas)) is None
+
+
+@pytest.mark.parametrize(
+    ("replicas", "expected"),
+    [
+        (("u old", "u old new", "v old"), Disagreement(["url"], [["a", "b"], ["c"]], 800.0)),
+        (("u old", "u new", "u old"), Disagreement(["secrets"], [["a", "c"], ["b"]], 900.0)),
+        (("u old", "u"), Disagreement(["secrets"], [["a"], ["b"]], 900.0)),
+        (("u old", "v new"), Disagreement(["url", "secrets"], [["a"], ["b"]], 900.0)),
+    ],
+)
+def test_a_disagreement_names_its_subject_its_sides_and_its_age(replicas, expected):
+    assert disagreement(published(*replicas)) == expected
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"url": "https://shop.example/hook?tenant=2"},
+        {"secrets": (b"old",)},
+        {"secrets": (b"old", b"new", PrivateKey(b"key", "shop"))},
+        {"signatures": (Signature("X-Signature", b"other"),)},
+    ],
+)
+def test_the_url_and_every_kind_of_signing_secret_are_compared(change):
+    assert target(replace(SHOP, **change)) != target(SHOP)
+
+
+def test_tokens_limits_and_the_order_of_secrets_are_not_compared():
+    own = {"headers": (("Authorization", "Bearer of-this-pod"),), "oauth2": OAuth2("https://id.example", "a", "b")}
+    assert target(replace(SHOP, secrets=(b"new", b"old"), max_in_flight=1, **own)) == target(SHOP)
+
+
+def test_a_guess_costs_a_scrypt_hash_for_each_database_and_destination():
+    def slow(text, salt):
+        return hashlib.scrypt(text, salt=salt, n=16_384, r=8, p=1, dklen=8).hex()
+
+    # Replicas of different versions compare these values.
+    assert fingerprints_of("shop", target(replace(SHOP, secrets=(b"1",))), "17.5") == {
+        "url": slow(b'"https://shop.example/hook"', b"17.5 shop url"),
+        "secrets": [slow(b'"31"', b"17.5 shop secret")],
+    }
