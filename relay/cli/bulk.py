@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.runner import load_settings, open_database, report_on_error, require_confirmation, stop_on_signal
+from relay.cli.runner import load_settings, open_database, remark, report_on_error, require_confirmation, stop_on_signal
 from relay.config import Settings
 from relay.database.pool import Database
 from relay.operator.bulk import Bulk, Selection
@@ -80,5 +80,5 @@ async def change_jobs(
                 report = await change(dry_run=False)
     click.echo(text(report))
     for reason in report.reasons:
-        click.echo(f"relay: {reason}", err=True)
+        remark(reason)
     return 5 if report.refused or report.left else 0

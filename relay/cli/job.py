@@ -17,7 +17,7 @@ from relay.cli.options import (
     json_option,
     not_blank,
 )
-from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.runner import actor, async_command, load_settings, open_database, remark
 from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.erasure import Erasure
@@ -104,12 +104,12 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     else:
         click.echo(output.jobs_text(page.jobs))
     if how["payload"]:
-        click.echo(f"relay: {counted(page.payloads, 'payload')} examined", err=True)
+        remark(f"{counted(page.payloads, 'payload')} examined")
     if page.cursor is not None:
         reason = "there are more" if page.complete else "not all jobs were examined"
-        click.echo(f"relay: {reason}; continue with --cursor {page.cursor}", err=True)
+        remark(f"{reason}; continue with --cursor {page.cursor}")
     elif not page.complete:
-        click.echo(f"relay: finished jobs were searched only among the newest {REACH:,}", err=True)
+        remark(f"finished jobs were searched only among the newest {REACH:,}")
 
 
 @job.command()

@@ -22,13 +22,23 @@ from relay import __version__
 from relay.cli import operate, output
 from relay.cli.listen import listen
 from relay.cli.options import json_option
-from relay.cli.runner import actor, async_command, async_service, fail, load_settings, open_database, unblock_signals
+from relay.cli.runner import (
+    actor,
+    async_command,
+    async_service,
+    fail,
+    load_settings,
+    open_database,
+    remark,
+    unblock_signals,
+)
 from relay.config import colour_unwanted
 from relay.database import migrate as migrations
 from relay.database import upgrade
 from relay.errors import ConfigError, RelayError, StoppedError
 from relay.operator import check as checks
 from relay.operator.registry import Destinations
+from relay.rules.text import escaped
 from relay.telemetry import configure_logging
 
 _CONFIG = "Configuration file; also after the command.  [default: $RELAY_CONFIG, ./relay.yaml]"
@@ -108,7 +118,7 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
         comparison = await migrations.compare(dsn)
         click.echo(comparison.sentence)
         return 0 if comparison.verdict == "same" else 1
-    await migrations.migrate(dsn, tell=click.echo)
+    await migrations.migrate(dsn, tell=lambda text: click.echo("\n".join(map(escaped, text.split("\n")))))
     return 0
 
 
@@ -137,7 +147,7 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
     click.echo(output.as_json(synced) if as_json else output.sync_text(synced))
     for name in synced.locked:
         reason = "another session holds its row lock in outbox.destination; try again"
-        click.echo(f"relay: {name} was not changed: {reason}", err=True)
+        remark(f"{name} was not changed: {reason}")
     return 5 if synced.locked else 0
 
 

@@ -23,7 +23,7 @@ from relay.cli.options import (
     why_option,
 )
 from relay.cli.replay import backfill, replay
-from relay.cli.runner import async_command, load_settings, open_database, report_on_error, stop_on_signal
+from relay.cli.runner import async_command, load_settings, open_database, remark, report_on_error, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
 from relay.config.resolve import resolve_destination
 from relay.database.faults import ERRORS, explained
@@ -33,6 +33,7 @@ from relay.operator.registry import Destinations, no_such_destination
 from relay.operator.route import Routed
 from relay.operator.route import route as route_unrouted
 from relay.operator.tail import tail as follow
+from relay.rules.text import escaped
 
 
 @click.command()
@@ -93,7 +94,7 @@ async def route(
     click.echo(text(routed))
     if routed.left:
         reason = "another session holds the row lock of the job, or of an earlier job of its entity; try again"
-        click.echo(f"relay: {routed.left} not routed: {reason}", err=True)
+        remark(f"{routed.left} not routed: {reason}")
     return 5 if routed.left else 0
 
 
@@ -125,7 +126,7 @@ async def ping(
         async with open_database(settings) as database:
             await sending.record(database, pinged, actor=by, why=why)
     except (RelayError, *ERRORS) as error:
-        click.echo(f"relay: not recorded in the audit log: {explained(error)}", err=True)
+        remark(f"not recorded in the audit log: {explained(error)}")
     return 0 if pinged.delivered else 1
 
 
@@ -151,7 +152,7 @@ async def pause(
         registry = Destinations(database, actor=by)
         await registry.refuse_unknown(destination, settings.destinations)
         if dry_run:
-            click.echo((await registry.forecast(destination, "pause")).sentence)
+            click.echo(escaped((await registry.forecast(destination, "pause")).sentence))
             return
         paused = await registry.pause(destination, why, for_s=for_s)
     state = "is paused" if paused else "was already paused"
@@ -179,7 +180,7 @@ async def resume(
         registry = Destinations(database, actor=by)
         await registry.refuse_unknown(destination, settings.destinations)
         if dry_run:
-            click.echo((await registry.forecast(destination, "resume", now=now)).sentence)
+            click.echo(escaped((await registry.forecast(destination, "resume", now=now)).sentence))
             return
         was_paused = await registry.resume(destination, now=now, why=why)
     probes = "; every replica sends it a request within 5 s" if now else ""

@@ -17,7 +17,7 @@ from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
 from relay.rules.redrive import JobSummary, Report
-from relay.rules.text import by_name, counted, escaped
+from relay.rules.text import by_name, counted, escaped, printable_json
 from relay.rules.times import instant
 from relay.rules.why import FailedAttempt, JobState
 
@@ -29,7 +29,7 @@ _COLOURS = {"ok": "green", "warning": "yellow", "fault": "red"}
 
 def as_json(value: Any) -> str:
     """Returns a dataclass as JSON on one line, with times in ISO 8601 (UTC) and durations in seconds."""
-    return json.dumps(dataclasses.asdict(value), default=_json_value, ensure_ascii=False)
+    return printable_json(json.dumps(dataclasses.asdict(value), default=_json_value, ensure_ascii=False))
 
 
 def _json_value(value: object) -> str:
@@ -206,7 +206,7 @@ def ping_text(pinged: "Pinged") -> str:
         detail = escaped(pinged.detail or "")
         outcome = click.style(f"{start}: not delivered, {pinged.error_class}: {detail}", fg="red")
     response = [f"response: {escaped(pinged.response)}"] if pinged.response else []
-    return "\n".join([outcome, pinged.advice, *response])
+    return "\n".join([outcome, escaped(pinged.advice), *response])
 
 
 def table(rows: Sequence[tuple[str, ...]]) -> list[str]:

@@ -20,7 +20,15 @@ from relay.cli.options import (
     yes_option,
 )
 from relay.cli.replay_output import plan_text, replay_text, replays_text
-from relay.cli.runner import actor, async_command, load_settings, open_database, require_confirmation, stop_on_signal
+from relay.cli.runner import (
+    actor,
+    async_command,
+    load_settings,
+    open_database,
+    remark,
+    require_confirmation,
+    stop_on_signal,
+)
 from relay.errors import RelayError
 from relay.operator.backfill import Backfiller
 from relay.operator.bulk import Selection
@@ -78,8 +86,8 @@ async def _start(
     async with open_database(settings) as database:
         replays = Replays(database, actor=by, configured=settings.destinations)
         plan = await replays.plan(selection)
-        for remark in plan.remarks:
-            click.echo(f"relay: {remark}", err=True)
+        for sentence in plan.remarks:
+            remark(sentence)
         if dry_run:
             click.echo(output.as_json(plan) if as_json else plan_text(plan, rate_per_s))
             return 5 if plan.refused else 0
@@ -126,7 +134,7 @@ async def backfill(
     if not abort and not settings.retention.done_s:
         raise RelayError("retention.done_s is 0: delivered jobs are not kept, so they cannot be copied")
     async with open_database(settings) as database:
-        backfiller = Backfiller(database, actor=actor(), tell=lambda text: click.echo(f"relay: {text}", err=True))
+        backfiller = Backfiller(database, actor=actor(), tell=remark)
         with stop_on_signal(backfiller.stop):
             if abort:
                 jobs = await backfiller.abort(new, why=why)

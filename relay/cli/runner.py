@@ -20,6 +20,7 @@ from relay.database import migrate
 from relay.database.faults import ERRORS, explained
 from relay.database.pool import Database
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
+from relay.rules.text import escaped
 
 P = ParamSpec("P")
 # Enough for any command; a replica needs one more for each request in flight.
@@ -127,12 +128,17 @@ def require_confirmation(*, dry_run: bool, yes: bool) -> None:
         raise click.UsageError("no terminal to confirm on: pass --yes, or --dry-run to count")
 
 
+def remark(sentence: str) -> None:
+    """Prints a sentence on standard error, as one line. It may contain foreign text."""
+    click.echo(f"relay: {escaped(sentence)}", err=True)
+
+
 def fail(error: RelayError) -> NoReturn:
     """Prints the error on standard error and ends the process with the exit code for its type."""
     if isinstance(error, OutputError) and error.broken_pipe:
         sys.exit(128 + signal.SIGPIPE)
     for line in str(error).splitlines():
-        click.echo(f"relay: {line}", err=True)
+        remark(line)
     match error:
         case ConfigError():
             sys.exit(2)
@@ -169,7 +175,7 @@ async def open_database(settings: Settings) -> AsyncIterator[Database]:
         prepared_statements=False,
         connect_timeout_s=settings.database.connect_timeout_s,
         statement_timeout_s=settings.database.statement_timeout_s,
-        on_event_lost=lambda why: click.echo(f"relay: {why}", err=True),
+        on_event_lost=remark,
     ) as database:
         yield database
 

@@ -11,7 +11,7 @@ from email.message import Message
 from typing import Any
 
 from relay.rules.signing import signature
-from relay.rules.text import escaped
+from relay.rules.text import escaped, printable_json
 
 TOLERANCE_S = 300
 VALID = "valid"
@@ -50,7 +50,7 @@ class Received:
 
     def as_json(self) -> str:
         """Returns the request as JSON on one line."""
-        return json.dumps(asdict(self), default=datetime.isoformat, ensure_ascii=False)
+        return printable_json(json.dumps(asdict(self), default=datetime.isoformat, ensure_ascii=False))
 
     def as_text(self) -> str:
         """Returns the request for people: its headers and payload, the findings, and the answer."""

@@ -11,7 +11,7 @@ from relay.database.rows import Parameters, Row
 from relay.errors import RelayError
 from relay.operator.bulk import Selection
 from relay.operator.registry import Destinations
-from relay.rules.text import counted
+from relay.rules.text import counted, escaped
 from relay.rules.times import instant
 
 #: Entities with more delivered jobs in the range are refused: one transaction makes all of an entity's jobs due.
@@ -113,7 +113,7 @@ class Replays:
             if not plan.jobs or (since is not None and since < kept_since):
                 plan.remarks.append(f"no job is kept that was delivered before {instant(kept_since)}")
         plan.remarks += [
-            f"refused: entity {key} has {counted(jobs, 'job')} in this range, more than {MOST_OF_ONE_ENTITY:,}"
+            f"refused: entity {escaped(key)} has {counted(jobs, 'job')} in this range, more than {MOST_OF_ONE_ENTITY:,}"
             for key, jobs in sorted(plan.refused.items())[:_NAMED]
         ]
         if len(plan.refused) > _NAMED:

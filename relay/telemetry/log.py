@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Iterator
 from typing import Literal
 
-from relay.rules.text import escaped
+from relay.rules.text import escaped, printable_json
 
 LogFormat = Literal["auto", "json", "text"]
 
@@ -71,7 +71,7 @@ def _frames(fault: BaseException) -> Iterator[str]:
         yield from _frames(before)
         yield "which led to:\n"
     yield from traceback.format_tb(fault.__traceback__)
-    sentence = without_credentials((str(fault).splitlines() or [""])[0])
+    sentence = escaped(without_credentials((str(fault).splitlines() or [""])[0]))
     yield f"{type(fault).__module__}.{type(fault).__qualname__}: {sentence}\n"
 
 
@@ -81,7 +81,7 @@ class _Json(logging.Formatter):
         line: dict[str, object] = {"at": _instant(record), "level": record.levelname.lower(), "event": name, **fields}
         if record.exc_info and record.exc_info[1]:
             line["traceback"] = _traceback(record.exc_info[1])
-        return json.dumps(line, default=str, ensure_ascii=False)
+        return printable_json(json.dumps(line, default=str, ensure_ascii=False))
 
 
 class _Text(logging.Formatter):

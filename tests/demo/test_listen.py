@@ -201,3 +201,12 @@ def test_a_port_that_is_taken_is_a_sentence() -> None:
         Listener(first.server_address[1], Behaviour())
     port = first.server_address[1]
     assert str(error.value) == f"cannot listen on 127.0.0.1:{port}: Address already in use; choose another --port"
+
+
+async def test_json_has_a_payload_without_raw_controls(listen: Listen) -> None:
+    listening = listen()
+    await listening.send(replace(JOB, body='"\x9b\u202e"'.encode()))
+    await asyncio.to_thread(listening.printed.wait)
+    line = listening.requests[0].as_json()
+    assert line.isprintable()
+    assert json.loads(line)["body"] == '"\x9b\u202e"'

@@ -74,6 +74,14 @@ def test_an_event_is_always_one_line(monkeypatch: pytest.MonkeyPatch, form: LogF
     assert "trace_id" not in line
 
 
+@pytest.mark.parametrize("form", ["json", "text"])
+def test_neither_a_field_nor_a_traceback_has_raw_controls(monkeypatch: pytest.MonkeyPatch, form: LogFormat) -> None:
+    lines = printed(monkeypatch, io.StringIO(), form)
+    event(logging.ERROR, "loop_crashed", fault=ValueError("Grüße\x9b\u202e"), why="Grüße\x9b\u202e")
+    assert lines.getvalue().count("Grüße") == 2
+    assert lines.getvalue().replace("\n", "").isprintable()
+
+
 def test_library_messages_are_logged_without_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
     lines = printed(monkeypatch, io.StringIO())
     logging.getLogger("some.library").warning("no %s", "http://user:password@host/path?token=1 (again)")
