@@ -10,16 +10,26 @@ from relay.cli import output
 from relay.cli.runner import load_settings, open_database, remark, report_on_error, require_confirmation, stop_on_signal
 from relay.config import Settings
 from relay.database.pool import Database
-from relay.operator.bulk import Bulk, Selection
+from relay.operator.bulk import Bulk, Selection, resolve_range
+from relay.operator.dead_letters import DeadLetters
 from relay.operator.registry import Destinations
 from relay.rules.redrive import Report
 from relay.rules.text import counted
+from relay.rules.times import TimeRange
 
 
 def has_filter(options: dict[str, Any]) -> bool:
     """Whether any filter was given."""
     names = ("destination", "topic", "entity_key", "since", "until", "error")
     return any(options.get(name) is not None for name in names)
+
+
+async def announce_range(database: Database, selection: Selection, event: str) -> tuple[Selection, TimeRange | None]:
+    """Like `resolve_range`, and says on standard error which times of `event`, such as died, are selected."""
+    selection, time_range = await resolve_range(database, selection)
+    if time_range is not None:
+        remark(f"range: {event} {time_range.text}")
+    return selection, time_range
 
 
 async def check_destination(database: Database, jobs: Bulk, selection: Selection, settings: Settings) -> None:
@@ -63,9 +73,10 @@ async def change_jobs(
     """Calls `method` of `kind` for the selected jobs; returns 5 if some of them were refused or locked."""
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = load_settings(context)
-    text = output.as_json if as_json else output.bulk_text
     async with open_database(settings) as database:
-        selection = Selection(**selected)
+        event = "died" if kind is DeadLetters else "inserted"
+        selection, time_range = await announce_range(database, Selection(**selected), event)
+        text = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text
         jobs = kind(database, actor=by)
         await check_destination(database, jobs, selection, settings)
         change = functools.partial(method, jobs, await jobs.pin(selection), why=why, rate_per_s=rate_per_s)

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.bulk import change_selected, check_destination
+from relay.cli.bulk import announce_range, change_selected, check_destination
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -45,15 +45,15 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
     \b
     Example: relay dead list --destination billing --since 2h --error "503"
     """
-    selection = Selection(**filters)
     settings = load_settings(context)
     async with open_database(settings) as database:
+        selection, time_range = await announce_range(database, Selection(**filters), "died")
         dead_letters = DeadLetters(database, actor=actor())
         await check_destination(database, dead_letters, selection, settings)
         found = await dead_letters.find(selection)
     if as_json:
         for job in found:
-            click.echo(output.as_json(job))
+            click.echo(output.as_json(job, time_range))
     else:
         click.echo(output.dead_letters_text(found, limit=filters["limit"]))
 

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.bulk import change_jobs, change_selected, has_filter
+from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -92,15 +92,16 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
         raise click.UsageError("--payload needs --since: payloads have no index")
     settings = load_settings(context)
     async with open_database(settings) as database:
+        selection, time_range = await announce_range(database, Selection(**options), "inserted")
         try:
-            page = await list_jobs(database, Selection(**options), most=limit, **how)
+            page = await list_jobs(database, selection, most=limit, **how)
         except ValueError as error:
             raise click.UsageError(str(error)) from error
         if not page.jobs and options["destination"] is not None:
             await Destinations(database).refuse_unknown(options["destination"], settings.destinations)
     if as_json:
         for each in page.jobs:
-            click.echo(output.as_json(each))
+            click.echo(output.as_json(each, time_range))
     else:
         click.echo(output.jobs_text(page.jobs))
     if how["payload"]:

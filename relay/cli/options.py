@@ -35,7 +35,7 @@ def not_blank(context: click.Context, parameter: click.Parameter, value: str | N
 
 def _time(context: click.Context, parameter: click.Parameter, value: str | None) -> datetime | timedelta | None:
     try:
-        return None if value is None else parse_time(value)
+        return None if value is None else parse_time(value, end=parameter.name == "until")
     except ValueError as error:
         raise click.BadParameter(str(error), context, parameter) from error
 
@@ -90,8 +90,8 @@ def filter_options(event: str) -> tuple[Option, ...]:
         topic_option,
         click.option("--entity", "entity_key", metavar="KEY", help="Only with this entity key."),
         since_option(event),
-        click.option("--until", metavar="TIME", callback=_time, help=f"{event} at or before TIME."),
-    )  # fmt: skip
+        click.option("--until", metavar="TIME", callback=_time, help=f"{event} until TIME. A date includes its day."),
+    )
 
 
 BULK_OPTIONS = (

@@ -18,7 +18,7 @@ from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
 from relay.rules.redrive import JobSummary, Report
 from relay.rules.text import by_name, counted, escaped, printable_json
-from relay.rules.times import instant
+from relay.rules.times import TimeRange, instant
 from relay.rules.why import FailedAttempt, JobState
 
 if TYPE_CHECKING:
@@ -27,9 +27,15 @@ if TYPE_CHECKING:
 _COLOURS = {"ok": "green", "warning": "yellow", "fault": "red"}
 
 
-def as_json(value: Any) -> str:
-    """Returns a dataclass as JSON on one line, with times in ISO 8601 (UTC) and durations in seconds."""
-    return printable_json(json.dumps(dataclasses.asdict(value), default=_json_value, ensure_ascii=False))
+def as_json(value: Any, time_range: TimeRange | None = None) -> str:
+    """Returns a dataclass as JSON on one line, with times in ISO 8601 (UTC) and durations in seconds.
+
+    The range that selected it, if any, is added as `range`.
+    """
+    fields = dataclasses.asdict(value)
+    if time_range is not None:
+        fields["range"] = dataclasses.asdict(time_range)
+    return printable_json(json.dumps(fields, default=_json_value, ensure_ascii=False))
 
 
 def _json_value(value: object) -> str:

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from relay.cli import output
+from relay.cli.bulk import announce_range
 from relay.cli.options import (
     all_of,
     by_option,
@@ -82,8 +83,9 @@ async def _start(
     if selected["destination"] is None:
         raise click.UsageError("pass --destination: its delivered jobs are sent again")
     require_confirmation(dry_run=dry_run, yes=yes)
-    settings, selection = load_settings(context), Selection(**selected)
+    settings = load_settings(context)
     async with open_database(settings) as database:
+        selection, time_range = await announce_range(database, Selection(**selected), "delivered")
         replays = Replays(database, actor=by, configured=settings.destinations)
         plan = await replays.plan(selection)
         for sentence in plan.remarks:
@@ -95,7 +97,7 @@ async def _start(
             click.echo(plan_text(plan, rate_per_s), err=True)
             click.confirm(f"Send {counted(plan.jobs, 'job')} again?", abort=True, err=True)
         started = await replays.start(plan, selection, rate_per_s=rate_per_s, why=why)
-    click.echo(output.as_json(started) if as_json else replay_text(started))
+    click.echo(output.as_json(started, time_range) if as_json else replay_text(started))
     return 5 if plan.refused else 0
 
 

@@ -14,6 +14,7 @@ from relay.database.pool import Database
 from relay.database.rows import Parameters
 from relay.errors import StoppedError
 from relay.rules.redrive import JobSummary, Report, explain
+from relay.rules.times import TimeRange
 
 _BATCH = 100
 # How many jobs one statement scans.
@@ -47,11 +48,22 @@ class Selection:
         since, until = (now - at if isinstance(at, timedelta) else at for at in (self.since, self.until))
         return since, until
 
+    def time_range(self, now: datetime) -> TimeRange | None:
+        """Returns the `bounds` to show to the operator; None if there are none."""
+        return None if self.since is None and self.until is None else TimeRange(*self.bounds(now))
+
     @property
     def filters(self) -> dict[str, object]:
         """The parameters of the filters that apply to every kind of job."""
         names = ("destination", "topic", "entity_key", "since", "until", "idempotency_key")
         return {name: getattr(self, name) for name in names}
+
+
+async def resolve_range(database: Database, selection: Selection) -> tuple[Selection, TimeRange | None]:
+    """Returns the selection with its ages as times of the database's clock, and its range if it has one."""
+    [[(now,)]] = await database.transact(("now", {}))
+    since, until = selection.bounds(now)
+    return replace(selection, since=since, until=until), selection.time_range(now)
 
 
 class IndexPosition(NamedTuple):

@@ -6,9 +6,20 @@ from functools import partial
 from typing import Unpack
 
 from relay.errors import RelayError
-from relay.operator.bulk import Bulk, How, IndexPosition, Selection, Walk, discard_jobs, make_due, walk_of
+from relay.operator.bulk import (
+    Bulk,
+    How,
+    IndexPosition,
+    Selection,
+    Walk,
+    discard_jobs,
+    make_due,
+    resolve_range,
+    walk_of,
+)
 from relay.operator.jobs import JobDetails, Jobs
 from relay.rules.redrive import JobSummary, Report, accepted
+from relay.rules.times import TimeRange
 
 # The count of jobs behind a dead letter stops here; see behind.sql.
 BEHIND_CAP = 100
@@ -30,6 +41,7 @@ class Page:
 
     jobs: list[JobSummary]
     after: Position | None
+    range: TimeRange | None
 
 
 class DeadLetters(Bulk):
@@ -48,11 +60,12 @@ class DeadLetters(Bulk):
         Counts the jobs behind each, up to `behind_cap`. To bound the cost, one statement scans a limited number of dead
         letters. So a page can be short, or even empty, before the last one.
         """
+        selection, time_range = await resolve_range(self._database, selection)
         pinned = await self.pin(selection)
         destination, job_id = after or (pinned.destination or "", 0)
         found, following = await self._scan(_walk(pinned, IndexPosition(job_id, destination), most=most))
         jobs = await self._with_behind(found, behind_cap)
-        return Page(jobs, following and (str(following.after_destination), following.after_id))
+        return Page(jobs, following and (str(following.after_destination), following.after_id), time_range)
 
     async def show(self, job_id: int, *, budgets: Mapping[str, int]) -> DeadLetterDetails:
         """Returns one dead letter with its content. Raises RelayError if the job is not dead."""

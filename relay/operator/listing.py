@@ -11,6 +11,7 @@ from relay.model.delivery import JobStatus
 from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.jobs import MOST, REACH
 from relay.operator.payloads import matching_payloads
+from relay.rules.times import EARLIEST, LATEST, TimeRange
 
 # The statuses of outbox.job, and the index that finds their jobs. Jobs in the others are found by id.
 STATUSES = {"pending": "due", "running": "running", "blocked": "lanes", "done": "newest", "dead": "dead",
@@ -50,13 +51,14 @@ class JobPage:
     """Some of the selected jobs. `cursor` is the start of the next page, None after the last one.
 
     If the page is not `complete`, the search stopped early to bound its cost, and the next page continues it.
-    `payloads` counts those that were examined.
+    `payloads` counts those that were examined. `range` is None without `since` and `until`.
     """
 
     jobs: list[ListedJob]
     complete: bool
     cursor: str | None
     payloads: int = 0
+    range: TimeRange | None = None
 
 
 async def list_jobs(
@@ -108,14 +110,18 @@ async def list_jobs(
         if matches and job.id in accepted:
             jobs.append(job)
     complete = found_all and (len(jobs) == most or not more)
-    return JobPage(jobs, complete, _cursor(last) if last and more else None, examined if payload else 0)
+    cursor = _cursor(last) if last and more else None
+    return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))
 
 
 async def _start(
     database: Database, selection: Selection, walk: str, since: datetime | None, until: datetime | None
 ) -> IndexPosition:
     """Returns the position before the first job that can match."""
-    at = {"newest": until and until + _SLACK, "oldest": since and since - _SLACK}.get(walk)
+    at = {
+        "newest": until and min(until, LATEST - _SLACK) + _SLACK,
+        "oldest": since and max(since, EARLIEST + _SLACK) - _SLACK,
+    }.get(walk)
     if at is not None:
         [[(job_id,)]] = await database.transact(("id_at", {"at": at}))
         return IndexPosition(job_id if walk == "newest" else job_id - 1, "", "")

@@ -12,7 +12,7 @@ from relay.errors import RelayError
 from relay.operator.bulk import Selection
 from relay.operator.registry import Destinations
 from relay.rules.text import counted, escaped
-from relay.rules.times import instant
+from relay.rules.times import TimeRange, instant
 
 #: Entities with more delivered jobs in the range are refused: one transaction makes all of an entity's jobs due.
 MOST_OF_ONE_ENTITY = 10_000
@@ -33,7 +33,7 @@ class Plan:
     """The jobs that a replay would send, and the first and last time of their delivery.
 
     `refused` has the number of jobs of each entity with more than 10,000, which is not sent. `kept_since` is the oldest
-    delivery that retention has kept.
+    delivery that retention has kept. `range` is None without `since` and `until`.
     """
 
     destination: str
@@ -45,6 +45,7 @@ class Plan:
     kept_since: datetime | None = None
     #: What is missing or refused, in sentences.
     remarks: list[str] = field(default_factory=list)
+    range: TimeRange | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +106,7 @@ class Replays:
             raise RelayError(f"{name} cannot be replayed while a backfill copies its jobs")
         [[(now,)], [(kept_since,)]] = await self._database.transact(("now", {}), ("oldest_done", {}))
         since, until = selection.bounds(now)
-        plan = Plan(name, kept_since=kept_since)
+        plan = Plan(name, kept_since=kept_since, range=selection.time_range(now))
         if kept_since is None:
             plan.remarks.append("no delivered job is kept; see retention.done_s")
         else:
@@ -119,7 +120,8 @@ class Replays:
         if len(plan.refused) > _NAMED:
             plan.remarks.append(f"refused: {counted(len(plan.refused) - _NAMED, 'more entity', 'more entities')}")
         if not plan.jobs:
-            raise RelayError("; ".join([f"no delivered job of {name} matches", *plan.remarks]))
+            within = f" {plan.range.text}" if plan.range else ""
+            raise RelayError("; ".join([f"no delivered job of {name} matches{within}", *plan.remarks]))
         return plan
 
     async def start(self, plan: Plan, selection: Selection, *, rate_per_s: float, why: str | None) -> Replay:

@@ -1,7 +1,8 @@
 """How operators write times, and how messages show them."""
 
 import re
-from datetime import UTC, datetime, timedelta
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta
 
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
@@ -11,10 +12,31 @@ EARLIEST, LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo
 _LONGEST_AGE = timedelta(days=36_500)
 
 
-def parse_time(text: str) -> datetime | timedelta:
+# A day or a week of ISO 8601 without a time, and its zone. `fromisoformat` would read "+02:00" as a time of day.
+_DATE = re.compile(r"(?P<date>\d{4}-?\d\d-?\d\d|\d{4}-?W\d\d-?\d|(?P<week>\d{4}-?W\d\d))(?P<zone>Z|[+-]\d\d(:?\d\d)?)?")
+
+
+@dataclass(frozen=True, slots=True)
+class TimeRange:
+    """The times that `since` and `until` were understood as. Both belong to the range; None leaves that end open."""
+
+    since: datetime | None
+    until: datetime | None
+
+    @property
+    def text(self) -> str:
+        """The range for a sentence, such as `since 2026-01-31 00:00:00Z`."""
+        if self.since is None or self.until is None:
+            return f"since {instant(self.since)}" if self.since else f"until {instant(self.until)}"
+        empty = ", which is empty: it ends before it begins" if self.until < self.since else ""
+        return f"from {instant(self.since)} to {instant(self.until)}{empty}"
+
+
+def parse_time(text: str, *, end: bool = False) -> datetime | timedelta:
     """Parses an ISO 8601 time, in UTC unless it names a zone, or an age such as 30m, 2h or 7d.
 
-    Raises ValueError with a message for the operator.
+    A date alone is the first moment of its day or, for the `end` of a range, the last. Raises ValueError with a message
+    for the operator.
     """
     if match := re.fullmatch(r"(\d{1,6})([smhd])", text):
         age = timedelta(**{_UNITS[match[2]]: int(match[1])})
@@ -22,12 +44,23 @@ def parse_time(text: str) -> datetime | timedelta:
             raise ValueError(f"{text!r} is longer ago than {_LONGEST_AGE.days} days")
         return age
     try:
-        time = datetime.fromisoformat(text)
+        time = datetime.fromisoformat(_with_time_of_day(text, end=end))
     except ValueError:
         raise ValueError(
             f"{text!r} is neither a time such as 2026-01-31T08:00Z nor an age such as 30m, 2h, 7d"
         ) from None
-    return time if time.tzinfo else time.replace(tzinfo=UTC)
+    # A zone can put a time outside the years that Python can convert to UTC.
+    return min(max(time if time.tzinfo else time.replace(tzinfo=UTC), EARLIEST), LATEST).astimezone(UTC)
+
+
+def _with_time_of_day(text: str, *, end: bool) -> str:
+    """Completes a date alone to its first or last microsecond, which is PostgreSQL's resolution."""
+    if not (match := _DATE.fullmatch(text)):
+        return text
+    day = date.fromisoformat(match["date"])
+    if end and match["week"]:
+        day = date.fromordinal(day.toordinal() + 6)
+    return f"{day}T{'23:59:59.999999' if end else '00:00'}{match['zone'] or ''}"
 
 
 def parse_duration(text: str) -> float:

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from relay.rules.times import duration, parse_time
+from relay.rules.times import EARLIEST, LATEST, TimeRange, duration, parse_time
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,40 @@ from relay.rules.times import duration, parse_time
 )
 def test_a_time_is_iso_8601_or_an_age(text: str, meant: datetime | timedelta) -> None:
     assert parse_time(text) == meant
+
+
+@pytest.mark.parametrize(
+    ("text", "first", "days"),
+    [
+        ("2026-01-31", "2026-01-31T00:00Z", 1),
+        ("20260131", "2026-01-31T00:00Z", 1),
+        ("2026-01-31Z", "2026-01-31T00:00Z", 1),
+        ("2026-01-31+02:00", "2026-01-30T22:00Z", 1),
+        ("2026-01-31-0500", "2026-01-31T05:00Z", 1),
+        ("2026-W05-6", "2026-01-31T00:00Z", 1),
+        ("2026-W05", "2026-01-26T00:00Z", 7),
+    ],
+)
+def test_a_date_alone_includes_its_day(text: str, first: str, days: int) -> None:
+    assert parse_time(text) == datetime.fromisoformat(first)
+    assert parse_time(text, end=True) == datetime.fromisoformat(first) + timedelta(days, microseconds=-1)
+
+
+@pytest.mark.parametrize("text", ["2026-01-31T00:00", "2026-01-31 00:00:00Z", "2h"])
+def test_a_time_or_an_age_is_the_same_at_both_ends(text: str) -> None:
+    assert parse_time(text, end=True) == parse_time(text)
+
+
+def test_a_zone_cannot_move_a_date_out_of_the_calendar() -> None:
+    assert (parse_time("0001-01-01+02:00"), parse_time("9999-12-31-05:00", end=True)) == (EARLIEST, LATEST)
+
+
+def test_a_range_says_which_ends_it_has_and_whether_it_is_empty() -> None:
+    first, second = datetime(2026, 1, 1, tzinfo=UTC), datetime(2026, 1, 2, tzinfo=UTC)
+    assert TimeRange(first, None).text == "since 2026-01-01 00:00:00Z"
+    assert TimeRange(None, first).text == "until 2026-01-01 00:00:00Z"
+    assert TimeRange(first, second).text == "from 2026-01-01 00:00:00Z to 2026-01-02 00:00:00Z"
+    assert TimeRange(second, first).text.endswith("which is empty: it ends before it begins")
 
 
 @pytest.mark.parametrize("text", ["", "soon", "-2h", "2 h", "2w", "1e3s", "2026-13-01", "999999d", "9999999s"])

@@ -180,7 +180,7 @@ class Api:
         query = request.query_params
         most = number(query.get("limit", "50"), "limit", _LARGEST_PAGE)
         page = await self._service.dead_letters(selection(filters_in(query)), after=parse_position(query), most=most)
-        return ApiResponse({"letters": page.jobs, "after": format_position(page.after)})
+        return ApiResponse({"letters": page.jobs, "after": format_position(page.after), "range": page.range})
 
     async def jobs(self, request: Request, role: Role) -> Response:
         """Returns a page of jobs in any status."""
@@ -206,6 +206,11 @@ class Api:
         destination = body.get("destination", default="")
         if ("ids" in body.fields) == bool(destination):
             raise HTTPException(400, "expected either ids or a destination")
+        # If they were ignored, jobs outside of them would be changed.
+        if filters := sorted(name for name in ("topic", "entity", "since", "until") if body.fields.get(name)):
+            raise HTTPException(
+                400, f"{', '.join(filters)}: not a field of this route; list the jobs, and pass their ids"
+            )
         options = {name: body.get(name, default=False) for name in CHANGES[verb].options}
         which = destination or body.ids()
         return ApiResponse(

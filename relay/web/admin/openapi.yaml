@@ -72,15 +72,16 @@ paths:
         - &topic {name: topic, in: query, description: 'A topic, or a pattern such as `order.*`.', schema: {type: string}}
         - &entity {name: entity, in: query, schema: {type: string}}
         - {name: since, in: query, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
-        - {name: until, in: query, description: 'Died until, in the same formats.', schema: {type: string}}
+        - {name: until, in: query, description: 'Died until, in the same formats. A date includes its day.', schema: {type: string}}
         - &error {name: error, in: query, description: 'Part of the last error, in upper or lower case.', schema: {type: string}}
         - &limit {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100, default: 50}}
         - {name: after, in: query, description: '`after` of the previous page.', schema: {type: string}}
       returns:
-        required: [letters, after]
+        required: [letters, after, range]
         properties:
           letters: {type: array, items: {$ref: '#/components/schemas/JobSummary'}}
           after: {type: [string, 'null'], description: The position of the next page; null after the last one.}
+          range: {anyOf: [{$ref: '#/components/schemas/TimeRange'}, {type: 'null'}]}
   /v1/dead/redrive:
     post:
       operationId: redrive
@@ -130,7 +131,7 @@ paths:
         - *topic
         - *entity
         - {name: since, in: query, description: 'Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
-        - {name: until, in: query, description: 'Inserted until, in the same formats.', schema: {type: string}}
+        - {name: until, in: query, description: 'Inserted until, in the same formats. A date includes its day.', schema: {type: string}}
         - *error
         - name: key
           in: query
@@ -259,7 +260,7 @@ paths:
           topic: &pattern {type: string, description: 'A topic, or a pattern such as `order.*`.'}
           entity: {type: string, description: An entity key.}
           since: {type: string, description: 'Delivered since: ISO 8601, or an age such as 2h.'}
-          until: {type: string, description: Delivered at or before this time.}
+          until: {type: string, description: Delivered at or before this time. A date includes its day.}
           limit: {type: integer, minimum: 1, description: 'At most this many jobs, the oldest deliveries first.'}
           rate: {type: integer, minimum: 1, maximum: 100000, default: 100, description: Jobs per second.}
           dry_run: *dry_run

@@ -88,7 +88,13 @@ class OutboxPages(Pages):
         after = format_position(page.after)
         following = urlencode({**filters, "after": after}) if after else None
         return self._templating.page(
-            session, "dead.html", filters=filters, jobs=page.jobs, following=following, query=urlencode(filters)
+            session,
+            "dead.html",
+            filters=filters,
+            jobs=page.jobs,
+            time_range=page.range,
+            following=following,
+            query=urlencode(filters),
         )
 
     async def jobs(self, request: Request, session: Session) -> Response:

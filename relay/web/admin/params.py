@@ -47,7 +47,8 @@ def chosen(filters: Mapping[str, str], name: str, choices: Collection[str]) -> s
 def selection(filters: Mapping[str, str]) -> Selection:
     """Returns the selection for the filters of `relay dead list`."""
     try:
-        since, until = (parse_time(filters[name]) if name in filters else None for name in ("since", "until"))
+        since = parse_time(filters["since"]) if "since" in filters else None
+        until = parse_time(filters["until"], end=True) if "until" in filters else None
     except (ValueError, OverflowError) as error:
         raise HTTPException(400, str(error)) from error
     return Selection(
