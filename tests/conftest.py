@@ -76,8 +76,8 @@ async def database(migrated: str) -> str:
         await connection.execute("SET lock_timeout = '10s'")
         await connection.execute(
             "TRUNCATE outbox.job, outbox.attempt, outbox.destination, outbox.operation, outbox.sample, outbox.replica,"
-            " outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic, outbox.routing_failure"
-            " RESTART IDENTITY"
+            " outbox.replay, outbox.replay_job, outbox.backfill, outbox.backfill_job, outbox.traffic,"
+            " outbox.routing_failure RESTART IDENTITY"
         )
         await connection.execute("SELECT setval('outbox.idle', 0)")
     return migrated

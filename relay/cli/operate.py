@@ -5,6 +5,7 @@ import asyncio
 import click
 
 from relay.cli import output
+from relay.cli.backfill import backfill
 from relay.cli.dead import dead
 from relay.cli.ids import advance_ids
 from relay.cli.job import job
@@ -22,7 +23,7 @@ from relay.cli.options import (
     topic_option,
     why_option,
 )
-from relay.cli.replay import backfill, replay
+from relay.cli.replay import replay
 from relay.cli.runner import async_command, load_settings, open_database, remark, report_on_error, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
 from relay.config.resolve import resolve_destination
@@ -144,6 +145,8 @@ async def pause(
 ) -> None:
     """Stop every replica from sending to DESTINATION. Its jobs wait, and no attempt is charged.
 
+    This replaces the reason and the end of an earlier pause: without --for, the pause lasts until `relay resume`.
+
     \b
     Example: relay pause billing --for 2h --why "their maintenance"
     """
@@ -155,8 +158,7 @@ async def pause(
             click.echo(escaped((await registry.forecast(destination, "pause")).sentence))
             return
         paused = await registry.pause(destination, why, for_s=for_s)
-    state = "is paused" if paused else "was already paused"
-    click.echo(f"{destination} {state}; `relay resume {destination}` resumes deliveries")
+    click.echo(output.paused_text(destination, paused))
 
 
 @click.command()

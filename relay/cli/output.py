@@ -12,7 +12,7 @@ from relay.operator.check import Finding
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
 from relay.operator.jobs import JobDetails
 from relay.operator.listing import ListedJob
-from relay.operator.registry import Operation, Synced
+from relay.operator.registry import Operation, Paused, Synced
 from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
@@ -61,7 +61,19 @@ def sync_text(synced: Synced) -> str:
         for name in synced.not_configured
     ]
     lines += [each.sentence for each in synced.left]
+    lines += [each.sentence for each in synced.inherited]
     return "\n".join(lines)
+
+
+def paused_text(destination: str, paused: Paused) -> str:
+    """The pause that holds now, and the one that it replaced."""
+    until = f" until {instant(paused.until)}" if paused.until else ""
+    parts = [f"{destination} {'is' if paused.changed else 'was already'} paused{until}"]
+    if paused.backfilled:
+        parts.append("its backfill does not end this pause, and nothing is sent before the backfill ends")
+    if paused.changed and paused.earlier_why is not None:
+        parts.append(f"this replaces the earlier pause: {escaped(paused.earlier_why)}")
+    return "; ".join([*parts, f"`relay resume {destination}` resumes deliveries"])
 
 
 def capped(number: int, cap: int) -> str:

@@ -1,7 +1,5 @@
-"""The commands that send delivered jobs again, to the same destination or to a new one."""
+"""The commands that send delivered jobs again."""
 
-import json
-from datetime import datetime, timedelta
 from typing import Any
 
 import click
@@ -11,29 +9,21 @@ from relay.cli.bulk import announce_range
 from relay.cli.options import (
     all_of,
     by_option,
-    complete_destination,
     dry_run_option,
     filter_options,
     json_option,
-    since_option,
-    topic_option,
     why_option,
     yes_option,
 )
 from relay.cli.replay_output import plan_text, replay_text, replays_text
 from relay.cli.runner import (
-    actor,
     async_command,
     load_settings,
     open_database,
     remark,
     require_confirmation,
-    stop_on_signal,
 )
-from relay.errors import RelayError
-from relay.operator.backfill import Backfiller
 from relay.operator.bulk import Selection
-from relay.operator.registry import no_such_destination
 from relay.operator.replays import RATE_PER_S, Replays
 from relay.rules.text import counted
 
@@ -99,55 +89,6 @@ async def _start(
         started = await replays.start(plan, selection, rate_per_s=rate_per_s, why=why)
     click.echo(output.as_json(started, time_range) if as_json else replay_text(started))
     return 5 if plan.refused else 0
-
-
-@click.command()
-@click.argument("new", metavar="NEW", shell_complete=complete_destination)
-@click.option("--from", "source", metavar="OTHER", help="The destination whose jobs NEW gets.")
-@click.option("--abort", is_flag=True, help="Remove NEW and its jobs instead, as if its backfill had not begun.")
-@all_of(topic_option, since_option("Inserted"), why_option, json_option)
-@async_command
-async def backfill(
-    context: click.Context,
-    *,
-    new: str,
-    source: str | None,
-    abort: bool,
-    topic: str | None,
-    since: datetime | timedelta | None,
-    why: str | None,
-    as_json: bool,
-) -> None:
-    """Register NEW and give it the jobs that OTHER got, in the order of each entity.
-
-    NEW must be configured but not registered: run this instead of the first `relay sync` with it. Producers are not
-    interrupted. NEW is paused until all past jobs are copied. After an interruption, the same command continues.
-
-    \b
-    Example: relay backfill archive --from billing --since 7d
-    Example: relay backfill archive --abort
-    """
-    if abort == (source is not None) or (abort and (topic or since)):
-        raise click.UsageError("pass --from, or --abort without a selection")
-    settings = load_settings(context)
-    configured = {each.name: each for each in settings.resolved_destinations()}
-    if not abort and new not in configured:
-        raise RelayError(no_such_destination(new, configured))
-    if not abort and not settings.retention.done_s:
-        raise RelayError("retention.done_s is 0: delivered jobs are not kept, so they cannot be copied")
-    async with open_database(settings) as database:
-        backfiller = Backfiller(database, actor=actor(), tell=remark)
-        with stop_on_signal(backfiller.stop):
-            if abort:
-                jobs = await backfiller.abort(new, why=why)
-            else:
-                selection = Selection(destination=source, topic=topic, since=since)
-                generation = settings.registry.generation
-                jobs = await backfiller.run(configured[new], selection, generation=generation, why=why)
-    text = f"{new} is registered, and gets {counted(jobs, 'past job')} of {source} first"
-    if abort:
-        text = f"{new} is not registered any more; {counted(jobs, 'waiting job')} removed"
-    click.echo(json.dumps({"destination": new, "removed" if abort else "copied": jobs}) if as_json else text)
 
 
 @replay.command(name="list")

@@ -99,7 +99,7 @@ class Fleet:
         overdue = [(name, why) for name, why in found if why is not None]
         missed = {name for name, why in found if why is None}
         self._missed = [(destination, None) for destination, _ in outcomes if destination.name in missed]
-        pauses = [("pause", {"name": name, "why": why, "for_s": None, "actor": self.name}) for name, why in overdue]
+        pauses = [("pause", {"name": name, "why": why, "actor": self.name}) for name, why in overdue]
         paused = await self._database.transact(*pauses) if pauses else []
         return [each for each, found in zip(overdue, paused, strict=True) if found]
 

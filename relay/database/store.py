@@ -109,8 +109,7 @@ class Store:
         lanes_touched = {**rows.lane_parameters(touched), "locked_by": locked_by, "lease_s": self._lease_s}
         advance = [("settle_lanes", lanes_touched)] if touched else []
         gone = {s.job.destination: s.failure.detail for s in batch if s.pauses and s.failure}
-        until_resumed = {"for_s": None, "actor": self._replica}
-        pauses = [("pause", {"name": name, "why": why, **until_resumed}) for name, why in sorted(gone.items())]
+        pauses = [("pause", {"name": name, "why": why, "actor": self._replica}) for name, why in sorted(gone.items())]
         dead = [s.job.id for s in batch if s.status == "dead"]
         # Before the pauses, whose events are required too.
         events = [("dead_events", {"ids": dead, "required": patient})] if dead or gone else []

@@ -13,27 +13,28 @@ are:
 
 Each step can be repeated, so a second run continues after a crash. The same holds for `abort`, which removes the
 destination with all that waits for it, as if the backfill had not begun.
+
+A destination that is registered already has jobs of its own, and takes the steps of `relay.operator.merge`.
 """
 
 import asyncio
-import time
 from collections.abc import Callable
 
 from relay.database.pool import Database
-from relay.errors import RelayError, StoppedError
+from relay.database.rows import Parameters
+from relay.errors import RelayError
 from relay.model.destination import Destination
+from relay.operator.backfill_steps import Steps
 from relay.operator.bulk import Selection
-from relay.operator.registry import Backfill, Destinations, no_such_destination
+from relay.operator.merge import Merge
+from relay.operator.registry import Backfill, Destinations, no_such_destination, refuse_older
 from relay.operator.replays import Replays
-from relay.rules.text import counted
+from relay.rules.times import TimeRange
 
 # How many jobs of all destinations one step scans.
 _WIDTH = 2_000
 # How many jobs one step of an abort removes. Each step reads the index entries of those that earlier ones removed.
 _REMOVED_AT_ONCE = 20_000
-_POLL_S = 0.05
-# After this time, the operator is told which transactions are still open.
-_PATIENCE_S = 3.0
 
 
 class Backfiller:
@@ -45,106 +46,128 @@ class Backfiller:
         self._actor = actor
         self._tell = tell
         self.stop = asyncio.Event()
+        self._steps = Steps(database, actor=actor, tell=tell, stop=self.stop)
 
-    async def run(self, new: Destination, selection: Selection, *, generation: int, why: str | None) -> int:
+    async def run(
+        self,
+        new: Destination,
+        selection: Selection,
+        *,
+        generation: int,
+        why: str | None,
+        force: bool = False,
+        kept_s: float | None = None,
+    ) -> Backfill:
         """Gives `new` the jobs of `selection.destination` that match its topic and `since`, the time of the insert.
 
-        Returns the number of copies. Raises RelayError if it cannot begin, and StoppedError after `stop` is set.
+        If `new` is registered, `force` accepts copies that are out of order, and `kept_s` is how long retention keeps
+        its delivered jobs. Returns the ended backfill. Raises RelayError if it cannot begin, and StoppedError after
+        `stop` is set.
         """
         name, source = new.name, str(selection.destination)
-        state = await self._state(name)
-        if state is None:
+        registration = {
+            "destination": name,
+            "source": source,
+            "topics": list(new.topics),
+            "on_dead": new.on_dead,
+            "generation": generation,
+            "actor": self._actor,
+            "why": why,
+        }
+        if await self.state(name) is None:
             await self._refuse(name, source)
             [[(now,)]] = await self._database.transact(("now", {}))
             since, _ = selection.bounds(now)
-            asked = {"destination": name, "source": source, "topic": selection.topic, "since": since}
-            await self._database.transact(("registry_lock", {}), ("backfill_start", asked))
-            state = await self._state(name)
-        if state is None:
-            raise RelayError(f"{name} was registered meanwhile; only a new destination can get the past")
-        if state.ended or state.source != source:
-            raise RelayError(f"{name} {'was' if state.ended else 'is being'} backfilled from {state.source}")
-        if state.aborted:
-            raise RelayError(f"the backfill of {name} is being aborted: `relay backfill {name} --abort` ends that")
-        if not state.registered:
-            await self._others_ended()
-            registration = {
-                "destination": name, "source": source, "topics": list(new.topics), "on_dead": new.on_dead,
-                "generation": generation, "actor": self._actor, "why": why,
-            }  # fmt: skip
-            await self._database.transact(("registry_lock", {}), ("backfill_register", registration))
-        if not state.cut:
-            await self._others_ended()
-            await self._database.transact(("backfill_cut", {"destination": name}))
-        await self._others_ended()
-        await self._copy(name)
-        async with self._database.transaction() as transaction:
-            if await transaction.fetch("backfill_end", {"destination": name}):
-                await transaction.fetch("resume", {"name": name, "actor": self._actor, "why": None})
-                await transaction.fetch("wake", {"destinations": [name]})
-        ended = await self._state(name)
-        if ended is None or ended.aborted:
+            asked = {**registration, "topic": selection.topic, "since": since}
+            if known := [each for each in await self._registry.registered() if each.name == name]:
+                refuse_older(known, generation)
+                await self._merge(name, source).refuse(since, now, kept_s)
+                lock = ("destination_lock", {"name": name})
+                await self._database.transact(("registry_lock", {}), lock, ("merge_start", asked))
+            else:
+                await self._database.transact(("registry_lock", {}), ("backfill_start", asked))
+        state = await self._to_continue(name, source)
+        if state.since is not None:
+            self._tell(f"range: inserted {TimeRange(state.since, None).text}")
+        if state.phase is not None:
+            await self._merge(name, source).run(state, force=force)
+        else:
+            await self._register_and_copy(state, registration)
+        ended = await self.state(name)
+        if ended is None or not ended.ended:
             raise RelayError(f"the backfill of {name} was aborted")
-        return ended.copied
+        return ended
 
     async def abort(self, name: str, *, why: str | None) -> int:
         """Removes a destination whose backfill has not ended, and its waiting jobs. Returns their number.
 
-        Raises RelayError if there is no such backfill, and StoppedError after `stop` is set.
+        A destination that was registered before stays, and loses only the copies. Raises RelayError if there is no such
+        backfill, and StoppedError after `stop` is set.
         """
+        state = await self.state(name)
+        if state is not None and state.phase is not None and not state.ended:
+            return await self._merge(name, state.source).abort(why=why)
         by = {"destination": name, "actor": self._actor, "why": why}
-        _, found = await self._database.transact(("registry_lock", {}), ("backfill_abort", by))
+        lock = ("destination_lock", {"name": name})
+        *_, found = await self._database.transact(("registry_lock", {}), lock, ("backfill_abort", by))
         if not found:
             raise RelayError(f"no backfill of {name} runs")
         # They may still route jobs to it.
-        await self._others_ended()
+        await self._steps.others_ended()
         removed, jobs = 0, 1
         while jobs:
-            self._check_stop()
+            self._steps.check_stop()
             [[(jobs,)]] = await self._database.transact(("backfill_undo", {**by, "width": _REMOVED_AT_ONCE}))
             removed += jobs
         return removed
 
-    async def _state(self, name: str) -> Backfill | None:
+    async def state(self, name: str) -> Backfill | None:
+        """Returns the backfill of a destination, ended or not."""
         return next((each for each in await self._registry.backfills() if each.destination == name), None)
+
+    def _merge(self, name: str, source: str) -> Merge:
+        return Merge(self._database, self._steps, destination=name, source=source, actor=self._actor)
 
     async def _refuse(self, name: str, source: str) -> None:
         """Raises RelayError if the backfill cannot begin."""
         known = {each.name: each for each in await self._registry.registered()}
-        if name in known:
-            raise RelayError(f"{name} is registered already; only a new destination can be backfilled")
         if source not in known:
             raise RelayError(no_such_destination(source, known))
+        if source == name:
+            raise RelayError(f"{name} cannot be backfilled from itself; `relay replay` sends its jobs again")
         if known[source].retired:
             raise RelayError(f"{source} is retired: no new jobs are routed to it")
-        if source in await self._registry.backfilled():
-            raise RelayError(f"{source} is being backfilled itself; try again after it")
-        if any(each.destination == source and not each.ended_at for each in await Replays(self._database).list()):
-            raise RelayError(f"a replay of {source} runs; wait for it or stop it: relay replay list")
+        for each in await self._registry.backfills():
+            if each.destination == source and not each.ended:
+                raise RelayError(f"{source} is being backfilled itself; try again after it")
+            if each.source == name and not each.ended:
+                raise RelayError(f"{each.destination} is being backfilled from {name}; try again after it")
+        for replay in await Replays(self._database).list():
+            if replay.destination in {name, source} and not replay.ended_at:
+                raise RelayError(f"a replay of {replay.destination} runs; wait for it or stop it: relay replay list")
 
-    async def _others_ended(self) -> None:
-        """Waits until every transaction that is open now has ended."""
-        began_s, left, told = time.monotonic(), await self._transactions(), False
-        while left:
-            if not told and time.monotonic() - began_s > _PATIENCE_S:
-                self._tell(f"waiting for {counted(len(left), 'open transaction')}: {'; '.join(left.values())}")
-                told = True
-            self._check_stop()
-            await asyncio.sleep(_POLL_S)
-            open_ = await self._transactions()
-            left = {each: session for each, session in left.items() if each in open_}
+    async def _to_continue(self, name: str, source: str) -> Backfill:
+        """Returns the backfill that has begun. Raises RelayError if it is not one from `source` that can continue."""
+        state = await self.state(name)
+        if state is None:
+            raise RelayError(f"{name} was registered or removed meanwhile; run the command again")
+        if state.ended or state.source != source:
+            raise RelayError(f"{name} {'was' if state.ended else 'is being'} backfilled from {state.source}")
+        if state.aborted:
+            raise RelayError(f"the backfill of {name} is being aborted: `relay backfill {name} --abort` ends that")
+        return state
 
-    async def _transactions(self) -> dict[str, str]:
-        """The sessions of the open transactions, by transaction."""
-        [found] = await self._database.transact(("transactions", {}))
-        return dict(found)
-
-    async def _copy(self, name: str) -> None:
+    async def _register_and_copy(self, state: Backfill, registration: Parameters) -> None:
+        name = state.destination
+        if not state.registered:
+            await self._steps.others_ended()
+            await self._database.transact(("registry_lock", {}), ("backfill_register", registration))
+        if not state.cut:
+            await self._steps.others_ended()
+            await self._database.transact(("backfill_cut", {"destination": name}))
+        await self._steps.others_ended()
         scanned = 1
         while scanned:
-            self._check_stop()
+            self._steps.check_stop()
             [[(scanned, _)]] = await self._database.transact(("backfill_copy", {"destination": name, "width": _WIDTH}))
-
-    def _check_stop(self) -> None:
-        if self.stop.is_set():
-            raise StoppedError("interrupted; the same command continues")
+        await self._steps.end(name)

@@ -225,7 +225,7 @@ def _unfinished(backfill: Backfill) -> Finding:
     else:
         sentence = (
             f"{name} does not have all jobs of {backfill.source} yet, and retention deletes no finished jobs until "
-            f"then; if the command was interrupted, run `{command} --from {backfill.source}` again, or remove {name} "
+            f"then; if the command was interrupted, run `{command} --from {backfill.source}` again, or undo it "
             f"with `{command} --abort`"
         )
     return Finding("backfill", "warning", sentence)

@@ -1,9 +1,10 @@
 """The registry of destinations, and the audit log. The pipeline uses neither."""
 
 import difflib
+import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Literal
 
 from relay.database.bisect import bisect
@@ -12,6 +13,7 @@ from relay.database.rows import Row, as_jsonb
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.status import Forecast, Remaining, Status, forecast, remaining, status
+from relay.rules.text import counted
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +29,55 @@ class RegisteredDestination:
 
 
 @dataclass(frozen=True, slots=True)
+class Inherited:
+    """The jobs that a destination finds under its name, inserted `until` it was registered.
+
+    They may have been meant for an earlier destination of that name. A count of `cap` means "or more".
+    """
+
+    destination: str
+    waiting: int
+    running: int
+    dead: int
+    cap: int
+    until: datetime
+
+    @property
+    def sentence(self) -> str:
+        """What is inherited, and the commands that concern these jobs and no newer ones."""
+        counts = ((self.waiting, "waiting job"), (self.running, "running job"), (self.dead, "dead letter"))
+        jobs = ", ".join(counted(number, noun, cap=self.cap) for number, noun in counts if number)
+        these = shlex.join(("--destination", self.destination, "--until", self.until.astimezone(UTC).isoformat()))
+        advice = [f"`relay job list {these}` lists them"]
+        if self.waiting:
+            advice.append(f"`relay job cancel {these}` cancels the waiting jobs")
+        if self.dead:
+            advice.append(f"`relay dead discard {these}` discards the dead letters")
+        inherits = f"{self.destination} inherits {jobs} from before this registration, for the URL that it has now"
+        return f"{inherits}: {'; '.join(advice)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Paused:
+    """The result of an operator's pause, which ends by itself at `until`.
+
+    It is not `changed` if the destination had this very pause. `earlier_why` is the reason of the pause that it had. If
+    it is being `backfilled`, it stays paused at least until that ends.
+    """
+
+    changed: bool
+    earlier_why: str | None
+    until: datetime | None
+    backfilled: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Synced:
     """The result of `relay sync`.
 
     `locked` destinations are unchanged, because another session holds their row locks. `not_configured` destinations
     are registered, but missing from the configuration. `left` tells what remains of each destination to retire, even
-    if it was retired before.
+    if it was retired before. `inherited` has the jobs that were there for a name before it was registered now.
     """
 
     registered: list[str]
@@ -40,6 +85,7 @@ class Synced:
     locked: list[str]
     not_configured: list[str]
     left: list[Remaining]
+    inherited: list[Inherited]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +106,11 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class Backfill:
-    """A backfill of `destination` with the jobs of `source`, and which of its steps are done."""
+    """A backfill of `destination` with the jobs of `source`, and which of its steps are done.
+
+    Only a merge has a `phase`, and `late` copies; see `relay.operator.merge`. `pause_why` is the reason of the pause
+    that the destination has after the backfill.
+    """
 
     destination: str
     source: str
@@ -69,6 +119,10 @@ class Backfill:
     copied: int
     ended: bool
     aborted: bool
+    phase: Literal["check", "copy", "move", "undo"] | None
+    late: int
+    since: datetime | None
+    pause_why: str | None
 
 
 class Destinations:
@@ -108,7 +162,10 @@ class Destinations:
             return [row[0] for row in (*registered, *retired)]
 
         # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
-        _refuse(set(configured), await self.registered(), generation, retire)
+        before = await self.registered()
+        _refuse(set(configured), before, generation, retire)
+        # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
+        inherited = await self._inherited(_new_names(destinations, before))
         locked: list[str] = []
         changed = sorted(await bisect(sorted({*configured, *retire}), write, locked))
         others = {each.name for each in await self.registered() if not each.retired} - {*configured, *retire}
@@ -118,7 +175,15 @@ class Destinations:
             locked=locked,
             not_configured=sorted(others),
             left=remaining(await self.status(), retire) if retire else [],
+            inherited=[each for each in inherited if each.destination in changed],
         )
+
+    async def _inherited(self, names: Collection[str]) -> list[Inherited]:
+        if not names:
+            return []
+        found = remaining(await self.status(), names)
+        [[(now,)]] = await self._database.transact(("now", {}))
+        return [Inherited(each.destination, each.waiting, each.running, each.dead, each.cap, now) for each in found]
 
     async def refuse_unknown(self, destination: str, configured: Collection[str]) -> None:
         """Raises RelayError for a destination that is neither configured nor registered, such as a misspelt one."""
@@ -126,25 +191,26 @@ class Destinations:
         if destination not in known:
             raise RelayError(no_such_destination(destination, known))
 
-    async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> bool:
+    async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> Paused:
         """Stops every replica from claiming jobs of a destination, for `for_s` seconds or until `resume`.
 
-        Requests in flight are finished.
-
-        Returns false, and keeps the earlier reason, if the destination was already paused.
+        Requests in flight are finished. This replaces the reason and the end of any earlier pause.
         """
         pause = {"name": destination, "why": why, "for_s": for_s, "actor": self._actor}
-        [found] = await self._database.transact(("pause", pause))
-        return bool(found)
+        *_, [row] = await self._database.transact(
+            ("destination_add", pause), ("destination_lock", pause), ("pause_set", pause)
+        )
+        return Paused(*row)
 
     async def resume(self, destination: str, *, now: bool = False, why: str | None = None) -> bool:
         """Ends a pause. Returns false if the destination was not paused.
 
         With `now`, every replica also ends the wait of its circuit breaker, or of a Retry-After, within 5 s. Raises
-        RelayError during a backfill.
+        RelayError during a backfill, whose end then resumes the destination in spite of an earlier pause.
         """
-        await self._refuse_backfilled(destination)
         resume = {"name": destination, "actor": self._actor, "why": why}
+        await self._database.transact(("backfill_unpause", resume))
+        await self._refuse_backfilled(destination)
         end_waits = [("resume_now", resume)] if now else []
         found, *_ = await self._database.transact(
             ("resume", resume), ("wake", {"destinations": [destination]}), *end_waits
@@ -197,15 +263,29 @@ def _registered(rows: Sequence[Row]) -> list[RegisteredDestination]:
     return [RegisteredDestination(name, tuple(topics), *rest) for name, topics, *rest in rows]
 
 
-def _refuse(
-    configured: set[str], known: Sequence[RegisteredDestination], generation: int, retire: Sequence[str]
-) -> None:
+def _new_names(configured: Sequence[Destination], known: Sequence[RegisteredDestination]) -> set[str]:
+    """Returns the configured destinations that are not registered, are retired, or get their first topics.
+
+    A destination has no topics if only a pause has added it, or if it was about to be removed.
+    """
+    topics = {each.name: each.topics for each in known if not each.retired}
+    return {each.name for each in configured if each.name not in topics or (each.topics and not topics[each.name])}
+
+
+def refuse_older(known: Sequence[RegisteredDestination], generation: int) -> None:
+    """Raises RelayError if a newer deployment has registered one of these destinations."""
     newest = max((each.generation for each in known), default=0)
     if newest > generation:
         raise RelayError(
             f"the registry has generation {newest}, but this configuration has registry.generation {generation}: "
             "a newer deployment wrote the registry; nothing was changed"
         )
+
+
+def _refuse(
+    configured: set[str], known: Sequence[RegisteredDestination], generation: int, retire: Sequence[str]
+) -> None:
+    refuse_older(known, generation)
     if still := sorted(configured & set(retire)):
         raise RelayError(f"{', '.join(still)}: still configured; remove it from the configuration before you retire it")
     names = {each.name for each in known}

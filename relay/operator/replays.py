@@ -102,7 +102,7 @@ class Replays:
         await registry.refuse_unknown(name, self._configured)
         if any(each.retired for each in await registry.registered() if each.name == name):
             raise RelayError(f"{name} is retired: no replica sends to it")
-        if any(each.source == name and not each.ended for each in await registry.backfills()):
+        if any(name in {each.source, each.destination} and not each.ended for each in await registry.backfills()):
             raise RelayError(f"{name} cannot be replayed while a backfill copies its jobs")
         [[(now,)], [(kept_since,)]] = await self._database.transact(("now", {}), ("oldest_done", {}))
         since, until = selection.bounds(now)

@@ -178,8 +178,9 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
     found = next((each for each in status.destinations if each.name == destination), None)
     paused_why, due = (found.paused_why, found.due) if found else (None, 0)
     jobs, effects = counted(due, "due job", cap=status.cap), []
-    if verb == "pause" and not paused_why:
-        effects.append(f"{jobs} and all new jobs would wait")
+    if verb == "pause":
+        waits = f"{jobs} and all new jobs would wait"
+        effects.append("the new pause would set its own reason and end" if paused_why else waits)
     if verb == "resume" and paused_why:
         reason = None if now else obstacle(found.condition if found else None)
         effects.append(f"{jobs} could start" + (f", but {reason}" if reason else ""))

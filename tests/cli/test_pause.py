@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from aiohttp import web
 
 from tests.cli.conftest import Connection, Insert, Relay, rows, until, words
@@ -35,7 +36,9 @@ async def test_a_dry_run_says_which_jobs_would_wait_or_start(
         "billing is not paused; every replica would send it a request within 5 s\n"
     )
     await relay("pause", "billing", "--why", "maintenance")
-    assert (await relay("pause", "billing", "--dry-run")).out == "billing is paused: maintenance\n"
+    assert (
+        await relay("pause", "billing", "--dry-run")
+    ).out == "billing is paused: maintenance; the new pause would set its own reason and end\n"
     assert (await relay("resume", "billing", "--dry-run")).out == (
         "billing is paused: maintenance; 1 due job could start, but no replica is connected\n"
     )
@@ -53,12 +56,27 @@ async def test_a_limited_pause_says_its_end(relay: Relay, connection: Connection
     assert (wrong.code, "'soon' is not a duration such as 30m, 2h, 7d" in wrong.err) == (2, True)
 
 
-async def test_a_second_pause_keeps_the_first_reason(relay: Relay, connection: Connection) -> None:
-    await relay("pause", "billing", "--why", "run_and_answer 410", "--by", "r1")
-    again = await relay("pause", "billing", "--why", "me too", "--by", "ada")
+@pytest.mark.parametrize(
+    ("first", "second", "hours"),
+    [("8s", None, None), (None, "2h", 2), ("5h", "2h", 2), ("2h", "5h", 5), (None, None, None)],
+)
+async def test_the_later_pause_decides(
+    relay: Relay, connection: Connection, first: str | None, second: str | None, hours: int | None
+) -> None:
+    await relay("pause", "billing", "--why", "maintenance", *(("--for", first) if first else ()))
+    later = await relay("pause", "billing", "--why", "incident", *(("--for", second) if second else ()))
+    assert later.out.startswith("billing is paused until " if second else "billing is paused; ")
+    assert "this replaces the earlier pause: maintenance" in later.out
+    pause = "SELECT left(paused_why, 8), round(extract(epoch FROM paused_until - now()) / 3600) FROM outbox.destination"
+    assert await rows(connection, pause) == [("incident", hours)]
+    assert len(await rows(connection, OPERATIONS)) == 2
+
+
+async def test_the_same_pause_again_changes_nothing(relay: Relay, connection: Connection) -> None:
+    await relay("pause", "billing", "--by", "ada")
+    again = await relay("pause", "billing", "--by", "grace")
     assert (again.code, again.out) == (0, "billing was already paused; `relay resume billing` resumes deliveries\n")
-    assert await rows(connection, OPERATIONS) == [("r1", "pause", "billing", {"why": "run_and_answer 410"})]
-    assert await rows(connection, "SELECT paused_why FROM outbox.destination") == [("run_and_answer 410",)]
+    assert await rows(connection, OPERATIONS) == [("ada", "pause", "billing", {"why": "paused by an operator"})]
 
 
 async def test_a_resume_without_a_pause_changes_nothing(relay: Relay, connection: Connection) -> None:

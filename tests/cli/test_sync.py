@@ -1,5 +1,7 @@
 """`relay sync` registers the configured destinations, and does not undo a newer deploy."""
 
+import re
+import shlex
 from pathlib import Path
 
 import psycopg
@@ -18,7 +20,14 @@ async def test_the_configured_destinations_are_registered_once(relay: Relay, con
         ("search", ["*"], "skip", 0, False),
     ]
     second = await relay("sync", "--json")
-    assert second.json == {"registered": [], "retired": [], "locked": [], "not_configured": [], "left": []}
+    assert second.json == {
+        "registered": [],
+        "retired": [],
+        "locked": [],
+        "not_configured": [],
+        "left": [],
+        "inherited": [],
+    }
 
 
 async def test_new_jobs_are_routed_to_registered_destinations(relay: Relay, connection: Connection) -> None:
@@ -64,7 +73,14 @@ async def test_a_removed_destination_stays_until_it_is_retired(
         "search",
     ]
     retired = await relay("sync", "--retire", "search", "--json")
-    assert retired.json == {"registered": [], "retired": ["search"], "locked": [], "not_configured": [], "left": []}
+    assert retired.json == {
+        "registered": [],
+        "retired": ["search"],
+        "locked": [],
+        "not_configured": [],
+        "left": [],
+        "inherited": [],
+    }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other', '{}')")
     assert await rows(connection, "SELECT destination FROM outbox.job") == [("finder",)]
 
@@ -102,6 +118,32 @@ async def test_a_retired_destination_can_be_registered_again(
     configure(configured)
     assert (await relay("sync")).out.startswith("registered: search\n")
     assert not (await rows(connection, REGISTRY))[-1][4]
+
+
+async def test_a_reused_name_is_told_its_jobs_and_the_commands_for_only_these(
+    relay: Relay, connection: Connection, insert: Insert
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, topics, retired_at) VALUES ('search', '{t}', now())"
+    )
+    old = [await insert("search"), await insert("search", **DEAD, holds_lane="false")]
+    *_, sentence = (await relay("sync")).out.splitlines()
+    assert sentence.startswith("search inherits 1 waiting job, 1 dead letter from before this registration")
+    new = await insert("search")
+    listing, *changes = (shlex.split(command)[1:] for command in re.findall("`(.*?)`", sentence))
+    assert sorted(each["id"] for each in (await relay(*listing, "--json")).lines) == old
+    for command in changes:
+        await relay(*command, "--yes")
+    assert await rows(connection, "SELECT id FROM outbox.job WHERE status <> 'discarded'") == [(new,)]
+
+
+async def test_jobs_are_inherited_only_by_the_sync_that_registers_their_name(relay: Relay, insert: Insert) -> None:
+    await insert("billing")
+    await insert("search")
+    await relay("pause", "search")
+    first = (await relay("sync", "--json")).json["inherited"]
+    assert [(each["destination"], each["waiting"]) for each in first] == [("billing", 1), ("search", 1)]
+    assert (await relay("sync", "--json", RELAY_REGISTRY_GENERATION="1")).json["inherited"] == []
 
 
 async def test_only_a_removed_destination_can_be_retired(relay: Relay, connection: Connection) -> None:

@@ -45,10 +45,12 @@ class Backfilling:
         self._said: asyncio.Queue[str] = asyncio.Queue()
 
     async def run(self, **selection: Any) -> int:
-        """Runs it to its end."""
+        """Runs it to its end. Returns the number of copies."""
         backfiller = Backfiller(self.database, actor="ada", tell=self._said.put_nowait)
         selected = Selection(**{"destination": "m", **selection})
-        return await backfiller.run(Destination(self.name, "", topics=("t",)), selected, generation=1, why=None)
+        return (
+            await backfiller.run(Destination(self.name, "", topics=("t",)), selected, generation=1, why=None)
+        ).copied
 
     async def waits_for(self, *producers: Connection) -> None:
         """Waits until it knows that it has to wait for these transactions."""
@@ -65,7 +67,7 @@ async def backfilling(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Backfilling:
     """A registered destination `m`, and a new one that comes before or after it by name."""
-    monkeypatch.setattr("relay.operator.backfill._PATIENCE_S", -1)
+    monkeypatch.setattr("relay.operator.backfill_steps._PATIENCE_S", -1)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Backfilling(await open_database("backfilling"), request.param)
 
@@ -320,7 +322,7 @@ async def test_what_would_break_the_seam_is_refused_meanwhile(
     await jobs.change(dead_letter, "status = 'dead', holds_lane = false, finished_at = now() - interval '1 d'")
     assert await store.retain_dead(1, limit=10) == {}
     # It adds the destination without topics.
-    assert await registry.pause(name, "too early")
+    assert (await registry.pause(name, "too early", for_s=0)).changed
     assert "is being backfilled itself" in await refusal(Backfilling(database, "x").run(destination=name))
     assert "while a backfill copies" in await refusal(Replays(database).plan(Selection(destination="m")))
     await producer.commit()

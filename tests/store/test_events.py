@@ -87,8 +87,8 @@ async def test_a_pause_and_its_end_make_events(
 ) -> None:
     registry = Destinations(await open_database(), actor="ada")
     for name in ("a", "new"):
-        assert await registry.pause(name, "closed")
-        assert not await registry.pause(name, "closed again")
+        assert (await registry.pause(name, "closed")).changed
+        assert not (await registry.pause(name, "closed")).changed
         assert await registry.resume(name)
     paused = {"why": "closed", "until": None}
     told = [("ops", "a"), ("a", "new"), ("ops", "new")]
@@ -96,6 +96,16 @@ async def test_a_pause_and_its_end_make_events(
     assert await events(watched, "relay.destination.resumed") == [(*each, {}) for each in told]
     operation = {"actor": "ada", "verb": "pause", "why": "closed", "count": 0, "job_ids": []}
     assert (await events(watched, "relay.operation"))[0] == ("ops", "a", operation)
+
+
+async def test_a_pause_that_replaces_another_makes_an_event(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs
+) -> None:
+    registry = Destinations(await open_database(), actor="ada")
+    await registry.pause("a", "maintenance", for_s=60)
+    await registry.pause("a", "incident")
+    _, second = await events(watched, "relay.destination.paused")
+    assert second == ("ops", "a", {"why": "incident", "until": None})
 
 
 SINCE = "UPDATE outbox.destination SET failing_since = now() - interval '301 s' WHERE failing_since IS NOT NULL"

@@ -1,7 +1,7 @@
 -- Aborts a backfill: no more jobs are routed to its destination, and retention deletes finished jobs again. Records the
 -- operation. Returns a row unless the backfill has ended. Then outbox.undo_backfill removes the destination's jobs.
 --
--- locks   the backfill's row, after registry_lock.sql. It waits for a step that copies jobs.
+-- locks   the backfill's row, after registry_lock.sql and destination_lock.sql. It waits for a step that copies jobs.
 -- index   backfill_pkey; destination_pkey.
 WITH aborted AS (
     UPDATE outbox.backfill b

@@ -1,8 +1,9 @@
--- Every backfill and its progress. `registered` and `cut` are the steps that it has reached.
+-- Every backfill and its progress. `registered` and `cut` are the steps that it has reached; a merge has a `phase`.
 --
 -- locks   none.
 -- index   none: one row for each destination that was backfilled.
 SELECT b.destination, b.source, b.registered_at IS NOT NULL AS registered, b.cut_id IS NOT NULL AS cut,
-       b.copied, b.ended_at IS NOT NULL AS ended, b.aborted_at IS NOT NULL AS aborted
+       b.copied, b.ended_at IS NOT NULL AS ended, b.aborted_at IS NOT NULL AS aborted, b.phase, b.late, b.since,
+       b.pause_why
   FROM outbox.backfill b
  ORDER BY b.destination

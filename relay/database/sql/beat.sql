@@ -9,9 +9,9 @@
 -- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
 -- see relay/database/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
 --
--- It also ends the pauses whose time is over (pause.sql) and wakes the replicas for these destinations (wake.sql). With
--- `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_failed.sql has work; it is read here,
--- so that an idle replica needs no statement for it.
+-- It also ends the pauses whose time is over (pause_set.sql) and wakes the replicas for these destinations (wake.sql).
+-- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_failed.sql has work; it is read
+-- here, so that an idle replica needs no statement for it.
 --
 -- locks   this replica's row, which no other session locks; destinations, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey. The update changes no index (HOT).

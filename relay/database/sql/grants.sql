@@ -22,6 +22,9 @@ BEGIN
     GRANT SELECT, INSERT, UPDATE ON outbox.destination, outbox.sample, outbox.replay, outbox.backfill TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt, outbox.replica, outbox.replay_job, outbox.traffic
        TO outbox_relay;
+    GRANT DELETE ON outbox.backfill TO outbox_relay;
+    GRANT SELECT, INSERT, DELETE ON outbox.backfill_job TO outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.copy_missing_jobs, outbox.move_jobs TO outbox_relay;
     GRANT SELECT, INSERT ON outbox.operation TO outbox_relay;
     GRANT SELECT, DELETE ON outbox.routing_failure TO outbox_relay;
     GRANT SELECT ON outbox.migration TO outbox_relay;
@@ -35,7 +38,7 @@ BEGIN
 
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
                     outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
-                    outbox.routing_failure
+                    outbox.backfill_job, outbox.routing_failure
        TO outbox_reader;
 END
 $$

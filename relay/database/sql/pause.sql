@@ -1,20 +1,16 @@
--- Pauses a destination for every replica and records the operation. Claims read this table in their own statement. The
--- backlog is kept.
---
--- The pause ends after `for_s` seconds (beat.sql); if that is null, resume.sql ends it.
+-- A replica pauses a destination for every replica and records the operation. Claims read this table in their own
+-- statement. The backlog is kept, and resume.sql ends the pause.
 --
 -- Returns the name if the destination was not paused before. Otherwise nothing changes: a receiver may answer many jobs
--- with 410, and the first reason is the one to show.
+-- with 410, and the first reason is the one to show. For an operator's pause, see pause_set.sql.
 --
 -- locks   the destination's row.
 -- index   destination_pkey.
 WITH paused AS (
-    INSERT INTO outbox.destination AS d (name, paused_at, paused_until, paused_why)
-    SELECT %(name)s, now(), u.until,
-           %(why)s || coalesce(to_char(u.until AT TIME ZONE 'UTC', ' ("until" YYYY-MM-DD HH24:MI:SS"Z)"'), '')
-      FROM (SELECT now() + %(for_s)s::float8 * interval '1 s' AS until) u
+    INSERT INTO outbox.destination AS d (name, paused_at, paused_why)
+    VALUES (%(name)s, now(), %(why)s)
         ON CONFLICT (name) DO UPDATE
-           SET paused_at = now(), paused_until = excluded.paused_until, paused_why = excluded.paused_why
+           SET paused_at = now(), paused_until = NULL, paused_why = excluded.paused_why
          WHERE d.paused_at IS NULL
     RETURNING d.name, d.paused_why
 ),

@@ -15,7 +15,7 @@ WITH relay_table AS (
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
-                         'backfill', 'traffic', 'routing_failure', 'migration')
+                         'backfill', 'backfill_job', 'traffic', 'routing_failure', 'migration')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -78,8 +78,9 @@ SELECT f.kind, f.on_table, f.name, f.stops
   FROM (SELECT 'missing' AS kind, w.name AS on_table, w.what AS name, true AS stops
           FROM (VALUES ('job', 'table'), ('destination', 'table'), ('attempt', 'table'), ('operation', 'table'),
                        ('sample', 'table'), ('replica', 'table'), ('replay', 'table'), ('replay_job', 'table'),
-                       ('backfill', 'table'), ('traffic', 'table'), ('routing_failure', 'table'), ('idle', 'sequence'),
-                       ('job_id_seq', 'sequence'), ('operation_id_seq', 'sequence')) AS w (name, what)
+                       ('backfill', 'table'), ('backfill_job', 'table'), ('traffic', 'table'),
+                       ('routing_failure', 'table'), ('idle', 'sequence'), ('job_id_seq', 'sequence'),
+                       ('operation_id_seq', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)
          UNION ALL

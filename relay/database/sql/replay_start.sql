@@ -1,5 +1,5 @@
 -- Starts a replay and records the operation. Returns no row if another replay of the destination runs, or
--- a backfill that copies its jobs.
+-- a backfill that copies or moves its jobs.
 --
 -- locks   none that lasts. It waits for a transaction that starts a replay of the same destination.
 -- index   replay_running.
@@ -10,7 +10,9 @@ WITH started AS (
            %(refused)s, %(actor)s, %(why)s,
            -- Exclusive, while `since` is inclusive.
            %(since)s::timestamptz - interval '1 us'
-     WHERE NOT EXISTS (SELECT FROM outbox.backfill b WHERE b.source = %(destination)s AND b.ended_at IS NULL)
+     WHERE NOT EXISTS (SELECT
+                         FROM outbox.backfill b
+                        WHERE %(destination)s IN (b.source, b.destination) AND b.ended_at IS NULL)
         ON CONFLICT (destination) WHERE ended_at IS NULL DO NOTHING
     RETURNING id, actor, destination, since, until, why
 ),

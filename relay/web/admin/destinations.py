@@ -55,8 +55,8 @@ class DestinationApi:
         registry = await self._service.registry(name, actor=body.actor)
         if body.dry_run:
             return ApiResponse(await registry.forecast(name, "pause"))
-        changed = await registry.pause(name, body.why or _REASON, for_s=for_s)
-        return ApiResponse({"destination": name, "paused": True, "changed": changed})
+        paused = await registry.pause(name, body.why or _REASON, for_s=for_s)
+        return ApiResponse({"destination": name, "paused": True, "changed": paused.changed})
 
     async def resume(self, request: Request, body: Body) -> Response:
         """Lets every replica send to a destination again."""

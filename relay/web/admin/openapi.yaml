@@ -200,6 +200,7 @@ paths:
     post:
       operationId: pause
       summary: Stop every replica from sending to a destination; its jobs wait
+      description: This replaces the reason and the end of an earlier pause.
       parameters:
         - &name {name: name, in: path, required: true, schema: {type: string}}
       takes:
@@ -214,7 +215,7 @@ paths:
             properties:
               destination: {type: string}
               paused: {type: boolean}
-              changed: {type: boolean, description: False if it was already paused or resumed.}
+              changed: {type: boolean, description: False if it was not paused or already had this very pause.}
           - {$ref: '#/components/schemas/Forecast'}
   /v1/destinations/{name}/resume:
     post:

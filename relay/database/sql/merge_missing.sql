@@ -1,0 +1,62 @@
+-- Scans `width` jobs of all destinations after the id `after`, for the selected jobs of the source whose events the
+-- merge's destination lacks. Returns the last id scanned, null if there was none; the ids of these jobs; and the ids and
+-- entity keys of those that are late: a later job of their entity was sent.
+--
+-- The jobs of one event are equal in idempotency key, topic, entity key and the start of their transaction. An erased
+-- job has lost its entity key.
+--
+-- The scan ends early after 32 MB of content, since the copy must end within the statement timeout.
+--
+-- locks   none.
+-- index   backfill_pkey; job_pkey; backfill_job_key; backfill_job_sent.
+-- order   id.
+WITH merging AS MATERIALIZED (
+    SELECT b.destination, b.source, b.topic, b.since FROM outbox.backfill b WHERE b.destination = %(destination)s
+),
+scanned AS MATERIALIZED (
+    SELECT j.id, j.destination, j.status, j.topic, j.entity_key, j.idempotency_key, j.created_at,
+           coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) AS bytes
+      FROM outbox.job j
+     WHERE j.id > %(after)s::bigint AND j.id <= %(up_to)s::bigint
+     ORDER BY j.id
+     LIMIT %(width)s
+),
+found AS MATERIALIZED (
+    SELECT c.*
+      FROM (SELECT s.*, sum(s.bytes) OVER (ORDER BY s.id) - s.bytes AS bytes_before FROM scanned s) c
+     WHERE c.bytes_before < 32000000
+),
+subscribed AS MATERIALIZED (
+    SELECT t.topic
+      FROM (SELECT DISTINCT f.topic FROM found f) t
+     WHERE %(destination)s::text = ANY (outbox.subscribers(t.topic))
+),
+missing AS MATERIALIZED (
+    SELECT f.id, f.entity_key, (next.destination, next.entity_key) = (m.destination, f.entity_key) AS late
+      FROM merging m
+      JOIN found f ON f.destination = m.source
+      LEFT JOIN LATERAL (
+           SELECT n.job_id
+             FROM outbox.backfill_job n
+            WHERE n.idempotency_key = f.idempotency_key
+              AND (n.destination = m.destination AND n.topic = f.topic AND n.created_at = f.created_at
+                   AND (n.entity_key IS NULL OR n.entity_key = f.entity_key)) IS TRUE
+            LIMIT 1
+           ) twin ON true
+      LEFT JOIN LATERAL (
+           SELECT n.destination, n.entity_key
+             FROM outbox.backfill_job n
+            WHERE n.sent AND (n.destination, n.entity_key, n.job_id) > (m.destination, f.entity_key, f.id)
+              AND f.entity_key IS NOT NULL
+            ORDER BY n.destination, n.entity_key, n.job_id
+            LIMIT 1
+           ) next ON true
+     WHERE twin.job_id IS NULL AND f.status <> 'discarded'
+       AND f.topic IN (SELECT s.topic FROM subscribed s)
+       AND (m.since IS NULL OR f.created_at >= m.since)
+       AND (m.topic IS NULL OR f.topic = m.topic OR (right(m.topic, 1) = '*' AND starts_with(f.topic, left(m.topic, -1))))
+)
+SELECT (SELECT max(f.id) FROM found f) AS last_id,
+       ARRAY(SELECT m.id FROM missing m) AS ids,
+       ARRAY(SELECT m.id FROM missing m WHERE m.late) AS late_ids,
+       ARRAY(SELECT DISTINCT m.entity_key FROM missing m WHERE m.late) AS late_entities
