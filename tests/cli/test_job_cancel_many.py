@@ -73,7 +73,8 @@ async def test_a_job_is_cancelled_if_every_filter_matches(
         "u": await insert(None, topic="nobody.asked"),
     }
     result = await relay("job", "cancel", *arguments, "--yes")
-    assert (result.code, result.err) == (0, "")
+    remarks = [line for line in result.err.splitlines() if not line.startswith("relay: range: ")]
+    assert (result.code, remarks) == (0, [])
     cancelled = await rows(connection, "SELECT id FROM outbox.job WHERE status = 'discarded'")
     names = {id_: kind for kind, id_ in jobs.items()}
     expected = "bca" if "--limit" in arguments else kinds

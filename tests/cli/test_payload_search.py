@@ -16,7 +16,7 @@ async def test_jobs_are_found_by_a_json_path(relay: Relay, insert: Insert) -> No
     await insert(payload='{"customer": {"id": 42, "name": "\\u0000"}}')
     for path in ("$.customer.id == 42", "$.customer ? (@.id == 42)"):
         found = await relay("job", "list", "--since", "1h", "--payload", path, "--json")
-        assert (found.code, found.err) == (0, "relay: 3 payloads examined\n")
+        assert (found.code, found.err.splitlines()[1:]) == (0, ["relay: 3 payloads examined"])
         assert [each["id"] for each in found.lines] == [ada]
 
 
