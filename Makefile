@@ -79,7 +79,7 @@ image-test: $(READY) ## build and run the image, and docker-compose.yml, without
 	@$(BIN)/pytest tests/image/image.py tests/image/compose.py
 
 chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37
-	@$(BIN)/pytest -q $(addprefix tests/chart/,rendered.py hardened.py refused.py subchart.py installed.py documented.py test_written.py)
+	@$(BIN)/pytest -q $(addprefix tests/chart/,rendered.py hardened.py refused.py subchart.py upgraded.py installed.py documented.py test_written.py)
 
 chart-docs: $(READY) ## write the chart's schema, table of values and golden render
 	@$(BIN)/python -m tests.chart

@@ -1,5 +1,6 @@
 # `make chart-docs` copies each comment that begins with "--" to the table in README.md.
-# values.schema.json refuses keys that are not here.
+# values.schema.json refuses keys that are not named here.
+# `helm upgrade --reuse-values` renders without the defaults that a release adds, so templates must work without them.
 
 image:
   # -- Repository of the image, without the tag.
@@ -219,7 +220,7 @@ autoscaling:
   minReplicas: 2
   # -- Largest number of pods.
   maxReplicas: 8
-  # -- CPU time that the pods should use on average; each can use one core. Empty: does not scale by CPU.
+  # -- CPU time that the pods should use on average; each can use one core. Empty: does not scale by CPU. `autoscaling.targetCPUUtilizationPercentage`, if written, replaces it: a percentage of the requested CPU, or `null` for none.
   targetCPU: 700m
   # -- Additional metrics of the HorizontalPodAutoscaler, as in `autoscaling/v2`.
   metrics: []

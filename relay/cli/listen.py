@@ -19,7 +19,7 @@ from relay.rules.signing import secret_bytes
 def _secrets(context: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> tuple[bytes, ...]:
     """Reads `env:NAME` and `file:PATH`. Raises BadParameter, which never contains a value."""
     try:
-        return tuple(secret_bytes(from_option(value).text()) for value in values)
+        return tuple(secret_bytes(from_option(value).trimmed().text()) for value in values)
     except ValueError as error:
         raise click.BadParameter(str(error), context, parameter) from error
 

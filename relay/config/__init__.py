@@ -1,8 +1,9 @@
 """The configuration: `load` makes one frozen tree of settings from `relay.yaml` and the environment.
 
-`yaml_parser` and `yaml_file` read the file, `environment` overrides its keys, `secrets` reads what it refers to,
+The `yaml_` modules read the file, `environment` overrides its keys, `secrets` reads what it refers to,
 `settings` validates the result with `sections` and `value_types`, `cross_checks` compares keys with each other, and
 `resolve` makes the plain values that the rest of the relay uses. After a reload, `changes` lists what is different.
+`warnings`, `invisible` and `library_files` find the likely mistakes that validation does not.
 
 Only this package reads environment variables, except those of OpenTelemetry.
 """
@@ -19,16 +20,20 @@ from relay.config import yaml_file
 from relay.config.cross_checks import conflicts
 from relay.config.environment import FILE_VARIABLE, Environment, unknown, variables
 from relay.config.errors import KeyProblem, Origin, problems_of
+from relay.config.invisible import invisible_characters
+from relay.config.library_files import database_file_faults
 from relay.config.resolve import resolve_destination
 from relay.config.secrets import References
+from relay.config.sections import Section
 from relay.config.settings import Settings
 from relay.config.warnings import warnings
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 
-__all__ = ["Settings", "colour_unwanted", "load", "renewed", "warnings"]
+__all__ = ["Settings", "colour_unwanted", "database_file_faults", "load", "renewed", "warnings"]
 
 DEFAULT_FILE = Path("relay.yaml")
+_KNOWN_KEYS = {*Settings.model_fields, *(key for section in Section.__subclasses__() for key in section.model_fields)}
 
 
 def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> Settings:
@@ -41,7 +46,18 @@ def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> 
     environ = os.environ if environ is None else environ
     file = path or Path(environ.get(FILE_VARIABLE) or DEFAULT_FILE)
     must_exist = path is not None or bool(environ.get(FILE_VARIABLE))
-    return _read(*(yaml_file.read(file) if must_exist or file.exists() else ({}, Origin())), environ)
+    if not (must_exist or file.exists()):
+        return _read({}, Origin(), environ)
+    text = yaml_file.read_text(file)
+    invisible = tuple(f"{file}:{line}: {sentence}" for line, sentence in invisible_characters(text))
+    try:
+        content, origin = yaml_file.parse_mapping(str(file), text, _KNOWN_KEYS)
+        return _read(content, replace(origin, warnings=invisible), environ)
+    except ConfigError:
+        if not invisible:
+            raise
+    # The other errors most likely follow from these characters, and would point to the wrong lines.
+    raise ConfigError("\n".join(invisible))
 
 
 def renewed(settings: Settings, destinations: Iterable[Destination]) -> tuple[Destination, ...]:

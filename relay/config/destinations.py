@@ -20,6 +20,7 @@ from relay.config.value_types import (
     Status,
     Suffix,
     TextOrSecret,
+    Token,
     Topic,
     Url,
 )
@@ -206,7 +207,7 @@ class OAuth2(Section):
 class Auth(Section):
     """The Authorization header: exactly one of these forms."""
 
-    bearer: Reference | None = None
+    bearer: Token | None = None
     """Bearer token. If it is in a file, another program may renew it."""
     basic: Basic | None = None
     oauth2: OAuth2 | None = None
@@ -222,7 +223,7 @@ class DestinationSettings(Defaults):
     """Topics that the destination subscribes to: a topic, `prefix.*`, or `*`, which excludes the relay's events
     (docs/events.md). Without any, it receives only jobs that name it. A topic has 1 to 255 of the characters
     `A-Z a-z 0-9 _ . : / -` and begins with a letter, digit or `_`."""
-    secrets: tuple[Reference, ...] = ()
+    secrets: tuple[Token, ...] = ()
     """Standard Webhooks signing secrets: `whsec_…`, or `whsk_…` (ed25519), with which the receiver needs only a public
     key. List the old and the new one during a rotation."""
     signatures: tuple[Signature, ...] = ()

@@ -12,11 +12,13 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.config.secrets import Secret
 from relay.errors import ConfigError
-from relay.rules.egress import is_address
 
 _URI = re.compile(r"postgres(?:ql)?://")
-_PAIR = re.compile(r"\s*([^\s=]+)\s*=\s*(?:'(?:\\.|[^\\'])*'|(?:\\.|[^\s\\])*)", re.ASCII | re.DOTALL)
-_HOST = re.compile(r"[A-Za-z0-9._-]*|[0-9A-Fa-f:.]+(%\w+)?|[/@].*", re.ASCII)  # a name, an IPv6 address, a socket
+# For libpq, the first "@" ends the user and password, unless a "/" comes before it.
+_URI_PARTS = re.compile(_URI.pattern + r"(?:(?P<user>[^@/]*)@)?(?P<hosts>[^/?]*)(?P<path>[^?]*)")
+_HOST = re.compile(r" *[\w.-]*|[0-9A-Fa-f:.]+(%[\w.-]+)?|[/@].*")  # a name, an IPv6 address, a socket
+_ADDRESS = re.compile(r"[0-9.]*|[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*(%[\w.-]+)?")
+_PORT = re.compile(r"\s*\+?0*([1-9][0-9]{0,4})\s*")
 _SECRETS = ("password", "sslpassword", "oauth_client_secret")
 _ADVICE = (
     "not a connection string such as postgresql://USER:PASSWORD@HOST:PORT/DATABASE; percent-encode (%XX) each "
@@ -30,7 +32,7 @@ def dsn_fault(text: str) -> str | None:
 
     libpq's own messages are not used, since they may quote a part of the password.
     """
-    parts = _parts(text)
+    parts = parameters(text)
     return _ADVICE if parts is None or _cut_short(text) or not _plausible(parts) else None
 
 
@@ -52,11 +54,12 @@ def current_dsn(dsn: Secret, password: Secret | None) -> str:
 
 def holds_secret(text: str) -> bool:
     """Whether a valid connection string contains a password."""
-    parts = _parts(text) or {}
+    parts = parameters(text) or {}
     return any(parts.get(key) for key in _SECRETS)
 
 
-def _parts(text: str) -> Mapping[str, Any] | None:
+def parameters(text: str) -> Mapping[str, Any] | None:
+    """Return the parameters as libpq reads them, or None if it cannot."""
     try:
         return None if "\0" in text else conninfo_to_dict(text)
     except psycopg.ProgrammingError:
@@ -64,22 +67,23 @@ def _parts(text: str) -> Mapping[str, Any] | None:
 
 
 def _cut_short(text: str) -> bool:
-    """Whether a special character may have cut the password short, so that libpq reads the rest as something else."""
-    if uri := _URI.match(text):
-        rest = text[uri.end() :]
-        # For libpq, the first "@" ends the user and password, unless a "/" comes before it.
-        _, at, after = rest.partition("@")
-        return bool(at) and not rest.startswith("/") and ("@" in after or "/" in rest[: rest.index("@")])
-    keys = [pair[1] for pair in _PAIR.finditer(text)]
-    return len(keys) != len(set(keys))
+    """Whether an "@" or "/" has cut the password in a URI short, so that libpq reads the rest as something else.
+
+    The real "@HOST:PORT/DATABASE" is then a part of the hosts or of the path. In the parameters, an "@" is ordinary.
+    """
+    uri = _URI_PARTS.match(text)
+    if uri is None:
+        return False
+    has_password = ":" in (uri["user"] or "")
+    return (has_password and "@" in uri["hosts"]) or re.search("[:/]", uri["path"].partition("@")[2]) is not None
 
 
 def _plausible(parts: Mapping[str, Any]) -> bool:
     """Whether hosts, addresses and ports are well-formed, and the database is not itself a connection string."""
     hosts, addresses, ports = (str(parts.get(key, "")).split(",") for key in ("host", "hostaddr", "port"))
     return (
-        all(_HOST.fullmatch(host) for host in hosts)
-        and all(is_address(address) for address in filter(None, addresses))
-        and all(port.isdecimal() and 0 < int(port) < 65_536 for port in filter(None, ports))
-        and "://" not in str(parts.get("dbname", ""))
+        all(map(_HOST.fullmatch, hosts))
+        and all(map(_ADDRESS.fullmatch, addresses))
+        and all((found := _PORT.fullmatch(port)) and int(found[1]) < 65_536 for port in filter(None, ports))
+        and not _URI.search(str(parts.get("dbname", "")))
     )

@@ -40,7 +40,8 @@ class KeyProblem:
 class Origin:
     """Where settings were read from: the file (None if there was none), the line of each key, overriding variables.
 
-    `mounted` holds the files that the configuration refers to for secrets, `content` what the file contained.
+    `mounted` holds the files that the configuration refers to for secrets, `content` what the file contained, and
+    `warnings` what is suspicious about its text.
     """
 
     file: str | None = None
@@ -48,6 +49,7 @@ class Origin:
     variables: Mapping[KeyPath, str] = field(default_factory=dict)
     mounted: frozenset[str] = frozenset()
     content: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    warnings: tuple[str, ...] = ()
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
         """Return an error with one line for each problem; a problem with an inherited key appears once."""

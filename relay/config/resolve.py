@@ -10,10 +10,9 @@ from relay.config.secrets import Secret
 from relay.config.sections import WebSection
 from relay.config.url import proxy_url
 from relay.model import destination as model
+from relay.rules.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
-# Larger than any certificate bundle. The limit ends the read of a device such as /dev/zero.
-_MAX_FILE_BYTES = 16 << 20
 _UNCHANGED = (
     *("topics", "deadline_s", "connect_timeout_s", "connection_max_age_s", "max_in_flight", "rate_per_s"),
     *("max_in_flight_total", "rate_per_s_total", "permanent_statuses", "on_dead", "key_form", "key_suffix", "egress"),
@@ -65,7 +64,7 @@ def file_digest(file: str) -> bytes:
     """Return a digest of the file's content, or of the kind of error if it cannot be read."""
     try:
         with Path(file).open("rb") as stream:
-            return hashlib.sha256(stream.read(_MAX_FILE_BYTES)).digest()
+            return hashlib.sha256(stream.read(MAX_FILE_BYTES)).digest()
     except (OSError, ValueError) as error:
         return hashlib.sha256(type(error).__name__.encode()).digest()
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from relay.config.errors import KeyPath
+from relay.rules.encoding import BOM, encoding_of
 
 REFERENCE = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536
@@ -17,14 +18,18 @@ class Secret:
     """A text that appears in no repr, log or error.
 
     `origin` is where it was read, `fault` why that failed, and `file` the name of its file if it has one.
+    `had_bom` says that a byte order mark was before the text.
     """
 
-    __slots__ = ("_text", "fault", "file", "origin")
+    __slots__ = ("_text", "fault", "file", "had_bom", "origin")
 
-    def __init__(self, origin: str, text: str = "", fault: str | None = None, *, file: str | None = None) -> None:
+    def __init__(
+        self, origin: str, text: str = "", fault: str | None = None, *, file: str | None = None, had_bom: bool = False
+    ) -> None:
         self.origin = origin
         self.fault = fault
         self.file = file
+        self.had_bom = had_bom
         self._text = text
 
     def __repr__(self) -> str:
@@ -45,6 +50,12 @@ class Secret:
         if self.fault:
             raise ValueError(self.fault)
         return self._text
+
+    def trimmed(self) -> "Secret":
+        """Return the secret without spaces and invisible characters at its ends, for a format that cannot have any."""
+        visible = [index for index, each in enumerate(self._text) if each.isprintable() and each != " "]
+        text = self._text[visible[0] : visible[-1] + 1] if visible else self._text
+        return Secret(self.origin, text, self.fault, file=self.file)
 
     def current(self) -> "Secret":
         """Return the secret that its file contains now, or this one if it is not from a file."""
@@ -95,30 +106,43 @@ def from_option(text: str) -> Secret:
 
 def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
     """Return the secret in an environment variable."""
-    if fault := _name_fault(name, r"[\w.-]+"):
+    if name not in environ and (fault := _name_fault(name, r"[\w.-]+")):
         return Secret("environment", fault=fault)
-    text = environ.get(name, "").rstrip("\r\n")
+    saved = environ.get(name, "")
+    text = _cleaned(saved)
     if not is_utf8(text):
         return Secret(f"env {name}", fault=f"environment variable {name} is not UTF-8 text")
-    return Secret(f"env {name}", text, None if text else f"environment variable {name} is not set or empty")
+    fault = None if text else f"environment variable {name} is not set or empty"
+    return Secret(f"env {name}", text, fault, had_bom=saved.startswith(BOM))
 
 
 def from_file(name: str) -> Secret:
-    """Return the secret in a file, without the newlines at its end."""
+    """Return the secret in a file that is saved as UTF-8, UTF-16 or UTF-32."""
     if fault := _name_fault(name):
         return Secret("file", fault=fault)
-    origin, text, fault = f"file {name}", "", None
+    origin, saved, text, fault = f"file {name}", "", "", None
     try:
         with Path(name).open("rb") as stream:
             data = stream.read(MAX_SECRET_BYTES + 1)
-        text = data.decode().rstrip("\r\n")
-        if not text or len(data) > MAX_SECRET_BYTES:
+        saved = data.decode(encoding_of(data)) if len(data) <= MAX_SECRET_BYTES else ""
+        text = _cleaned(saved)
+        if not text:
             fault = f"{origin} is empty or larger than {MAX_SECRET_BYTES} bytes"
     except UnicodeDecodeError:
         fault = f"{origin} is not UTF-8 text"
     except (OSError, ValueError) as error:
         fault = f"{origin} cannot be read: {getattr(error, 'strerror', None) or 'not a file name'}"
-    return Secret(origin, "" if fault else text, fault, file=name)
+    return Secret(origin, "" if fault else text, fault, file=name, had_bom=saved.startswith(BOM))
+
+
+def _cleaned(saved: str) -> str:
+    """Return a secret without what an editor adds: one byte order mark, and the line breaks and blank lines around it.
+
+    Spaces on the secret's own lines stay, since a password may begin or end with one.
+    """
+    lines = re.split(r"([\r\n])", saved.removeprefix(BOM))
+    filled = [index for index, line in enumerate(lines) if line.strip()]
+    return "".join(lines[filled[0] : filled[-1] + 1]) if filled else saved.removeprefix(BOM).strip("\r\n")
 
 
 def is_utf8(variable: str) -> bool:

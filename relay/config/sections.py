@@ -10,13 +10,14 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validat
 
 from relay.config.dsn import current_dsn
 from relay.config.value_types import (
-    YEAR_S,
     Dsn,
     HeaderName,
     Network,
     Number,
     Reference,
     Seconds,
+    SecondsOrZero,
+    Token,
     matching,
 )
 
@@ -97,7 +98,7 @@ class ReplicaSection(Section):
 class RetentionSection(Section):
     """How long finished work is kept, and how fast it is deleted."""
 
-    done_s: Annotated[float, Field(ge=0, le=YEAR_S, allow_inf_nan=False), Number] = 86_400.0
+    done_s: SecondsOrZero = 86_400.0
     """Age at which done and discarded jobs are deleted. At 500 jobs/s, one day is 43 million rows. 0 deletes each job
     as soon as it is delivered: the database writes less, but the job can no longer be looked up or sent again."""
     dead_s: Seconds | None = None
@@ -138,10 +139,10 @@ class WebSection(Section):
     """Port to listen on. 0 turns the server off, so that two replicas on one machine do not compete for a port."""
     metrics_destinations: Annotated[int, Field(ge=0, le=100_000), Number] = 500
     """Maximum number of destinations with time series of their own. The metrics add up the others as `(others)`."""
-    admin_token: Reference | None = None
+    admin_token: Token | None = None
     """Token that allows changes in the dashboard and the API; at least 20 characters. Default: changes are not
     possible."""
-    viewer_token: Reference | None = None
+    viewer_token: Token | None = None
     """Token for read access to the dashboard and the API. Default: only `admin_token` gives access."""
     admin_path: _UrlPath = "/admin"
     """Path of the dashboard as browsers see it behind a reverse proxy, such as `/relay/admin`. Links, redirects and the

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from relay.rules.egress import host_fault
+from relay.rules.egress import canonical_host, host_fault, is_address
 
 _LONGEST = 65_536  # httpx's limit
 _LONGEST_NAME = 253  # RFC 1035, section 2.3.4, as text
@@ -37,13 +37,14 @@ def webhook(text: str) -> str:
 def proxy_url(text: str) -> str:
     """Return the URL of a proxy; raises ValueError, which does not quote the text, if it is not valid.
 
-    A "/", "?", "#" or second "@" means that a password was not encoded, and that its end would be read as the host.
+    An "@" after a "/", "?" or "#" means that a password was not encoded, and that a part of it would be read as the
+    host. A path is otherwise ignored.
     """
     try:
-        url = _read(text)
+        url = _read(text, any_notation=True)
     except ValueError:
         raise ValueError(_NOT_A_PROXY) from None
-    unencoded = text.count("@") > 1 or re.fullmatch(r"[^/]*//[^/?#]*/?", text) is None
+    unencoded = text.count("@") != urlsplit(text).netloc.count("@")
     if url.scheme not in {"http", "https"} or not url.raw_host or _host_too_long(url) or unencoded:
         raise ValueError(_NOT_A_PROXY)
     return text
@@ -68,8 +69,8 @@ def is_loopback(name: str) -> bool:
         return name == "localhost" or name.endswith(".localhost")
 
 
-def _read(text: str) -> httpx.URL:
-    """Return the URL; raises ValueError.
+def _read(text: str, *, any_notation: bool = False) -> httpx.URL:
+    """Return the URL; raises ValueError. With `any_notation`, an address may be written as `127.1`, for example.
 
     Two parsers are needed, since only `urlsplit` checks ports and brackets. Control characters are refused here, since
     both parsers ignore or accept some.
@@ -85,7 +86,7 @@ def _read(text: str) -> httpx.URL:
     if bracketed is None or port == 0 or re.search(r"[\x00-\x20\x7f\\]", text):
         raise ValueError(_NOT_A_URL)
     name = parts.hostname or ""
-    if fault := host_fault(name) if name else None:
+    if name and not (any_notation and is_address(canonical_host(name))) and (fault := host_fault(name)):
         raise ValueError(fault)
     try:
         return httpx.URL(text)

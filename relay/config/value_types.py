@@ -9,16 +9,25 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, Str
 from relay.config.dsn import dsn_fault, holds_secret
 from relay.config.secrets import REFERENCE, Secret
 from relay.config.url import proxy_url, webhook
+from relay.config.yaml_scalars import spelled_number
+from relay.rules.durations import duration_s
 from relay.rules.request import header_fault
 from relay.rules.signing import template_fault
 
 YEAR_S = 31_536_000
+# The same rule as the table's trigger job_topic_is_dotted_words; a prefix needs one more character for its dot.
+POSSIBLE_TOPIC = r"\*|[A-Za-z0-9_]([A-Za-z0-9_.:/-]{0,254}|[A-Za-z0-9_.:/-]{0,253}\.\*)"
+TOPIC_RULE = "1 to 255 of A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _"
 
 
 def _reference(value: object) -> Secret:
     if not isinstance(value, Secret):
         raise ValueError(f"a secret is given by reference: {REFERENCE}")  # noqa: TRY004 - pydantic takes ValueError
     return value
+
+
+def _trimmed(value: object) -> object:
+    return value.trimmed() if isinstance(value, Secret) else value
 
 
 def _dsn(value: object) -> Secret:
@@ -104,10 +113,25 @@ def _network(text: str) -> str:
         raise ValueError(f"{error}; write a network such as 10.0.0.0/8") from None
 
 
-def _not_bool(value: object) -> object:
+def _number(value: object) -> object:
+    # Python's booleans are numbers; those of YAML are not.
     if isinstance(value, bool):
         raise ValueError("must be a number")  # noqa: TRY004 - pydantic takes ValueError
-    return value
+    number = spelled_number(value) if isinstance(value, str) and re.search("_|0[box]", value) else None
+    return value if number is None else number
+
+
+def _seconds(value: object) -> object:
+    value = _number(value)
+    if not isinstance(value, str):
+        return value
+    try:
+        return float(value)
+    except ValueError:
+        seconds = duration_s(value)
+    if seconds is None:
+        raise ValueError("expected seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 7d")
+    return seconds
 
 
 def _one_an_hour(rate_per_s: float) -> float:
@@ -127,24 +151,24 @@ def matching(pattern: str, expected: str) -> AfterValidator:
     return AfterValidator(check)
 
 
-# Python's booleans are numbers; those of YAML are not.
-Number = BeforeValidator(_not_bool)
-Seconds = Annotated[float, Field(gt=0, le=YEAR_S, allow_inf_nan=False), Number]
+Number = BeforeValidator(_number)
+_Duration = Annotated[float, Field(le=YEAR_S, allow_inf_nan=False, json_schema_extra={"format": "seconds"})]
+Seconds = Annotated[_Duration, Field(gt=0), BeforeValidator(_seconds)]
+SecondsOrZero = Annotated[_Duration, Field(ge=0), BeforeValidator(_seconds)]
 RateTotal = Annotated[float, Field(le=1_000_000, allow_inf_nan=False), AfterValidator(_one_an_hour), Number]
 Status = Annotated[int, Field(ge=100, le=599), Number]
 Topic = Annotated[
     str,
-    # The same rule as the table's trigger job_topic_is_dotted_words; a prefix needs one more character for its dot.
-    matching(
-        r"\*|[A-Za-z0-9_]([A-Za-z0-9_.:/-]{0,254}|[A-Za-z0-9_.:/-]{0,253}\.\*)",
-        "a topic (1 to 255 of A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _), prefix.* or *",
-    ),
+    # A topic that no job can have is only a warning, since the destination's other topics work.
+    matching(rf"{POSSIBLE_TOPIC}|[^\s*\0]{{1,250}}(\.\*)?", f"a topic ({TOPIC_RULE}), prefix.* or *"),
     WithJsonSchema({"type": "topic, `prefix.*` or `*`"}),
 ]
 Name = Annotated[str, matching(r"[a-z0-9][a-z0-9_-]{0,62}", "1 to 63 of a-z 0-9 _ -, beginning with a letter or digit")]
 Suffix = Annotated[str, matching(r"[A-Za-z0-9_-]{0,64}", "at most 64 of A-Z a-z 0-9 _ -")]
 File = Annotated[str, StringConstraints(min_length=1)]
-Url = Annotated[str | Secret, PlainValidator(_url), WithJsonSchema({"type": f"URL, {REFERENCE}"})]
+# For secrets whose format has no space at either end. A password or the key of an HMAC may have one.
+_Trimmed = BeforeValidator(_trimmed)
+Url = Annotated[str | Secret, PlainValidator(_url), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE}"})]
 TextOrSecret = Annotated[str | Secret, PlainValidator(_text_or_secret), WithJsonSchema({"type": f"text, {REFERENCE}"})]
 Network = Annotated[str, AfterValidator(_network)]
 HeaderName = Annotated[str, AfterValidator(_header_name)]
@@ -154,6 +178,9 @@ Egress = Annotated[
     str | tuple[str, ...], PlainValidator(_egress), WithJsonSchema({"type": "any, public, list of networks"})
 ]
 Reference = Annotated[Secret, PlainValidator(_reference), WithJsonSchema({"type": REFERENCE})]
+Token = Annotated[Secret, PlainValidator(_reference), _Trimmed, WithJsonSchema({"type": REFERENCE})]
 Dsn = Annotated[Secret, PlainValidator(_dsn), WithJsonSchema({"type": f"text, {REFERENCE}"})]
-HeaderValue = Annotated[str | Secret, PlainValidator(_header_value), WithJsonSchema({"type": f"text, {REFERENCE}"})]
-Proxy = Annotated[str | Secret | None, PlainValidator(_proxy), WithJsonSchema({"type": f"URL, {REFERENCE}"})]
+HeaderValue = Annotated[
+    str | Secret, PlainValidator(_header_value), _Trimmed, WithJsonSchema({"type": f"text, {REFERENCE}"})
+]
+Proxy = Annotated[str | Secret | None, PlainValidator(_proxy), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE}"})]

@@ -1,15 +1,21 @@
 """Warnings about settings that are valid but probably a mistake."""
 
 import contextlib
+import os
+import re
 from collections.abc import Iterator, Mapping
+
+from pydantic import BaseModel
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.config.destinations import DestinationSettings
-from relay.config.secrets import text_of
+from relay.config.library_files import tls_file_faults
+from relay.config.secrets import Secret, text_of
 from relay.config.settings import Settings
 from relay.config.url import origin
+from relay.config.value_types import POSSIBLE_TOPIC, TOPIC_RULE
 from relay.errors import ConfigError
-from relay.rules.text import counted
+from relay.rules.text import counted, escaped
 from relay.rules.topics import is_event_topic
 
 _SHOWN = 3
@@ -17,9 +23,49 @@ _SHOWN = 3
 
 def warnings(settings: Settings) -> list[str]:
     """Return one sentence for each warning."""
+    saved = [*settings.origin.warnings, *_doubtful_secrets(settings), *tls_file_faults(settings, os.environ)]
     if not settings.destinations:
-        return ["destinations: none is configured, so nothing is delivered; check --config and RELAY_CONFIG"]
-    return [*_skipped(settings), *_short_lease(settings), *_no_server(settings), *overlaps(settings.destinations)]
+        return [*saved, "destinations: none is configured, so nothing is delivered; check --config and RELAY_CONFIG"]
+    return [
+        *saved,
+        *_skipped(settings),
+        *_impossible_topics(settings),
+        *_short_lease(settings),
+        *_no_server(settings),
+        *overlaps(settings.destinations),
+    ]
+
+
+def _doubtful_secrets(settings: Settings) -> Iterator[str]:
+    """Any text is a valid password or key of an HMAC, so only the other side can tell that it is the wrong one."""
+    places = [settings.database.password, *((each.signatures, each.auth) for each in settings.destinations.values())]
+    for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(places))}.items():
+        text, name = secret.get_secret_value(), escaped(source)
+        if secret.had_bom:
+            yield (
+                f"{name} begins with a byte order mark, which is not a part of the secret; make sure that the other "
+                "side does not read it as one, and save the secret without it"
+            )
+        if text != text.strip() or not text.isprintable():
+            yield (
+                f"{name} has a space at one end, a line break or an invisible character, which is a part of the "
+                "secret; remove it, unless the other side has it too"
+            )
+
+
+def _secrets_in(value: object) -> Iterator[Secret]:
+    if isinstance(value, Secret):
+        yield value
+    elif isinstance(value, BaseModel | tuple):  # a section iterates as pairs of key and value
+        for item in value:
+            yield from _secrets_in(item)
+
+
+def _impossible_topics(settings: Settings) -> Iterator[str]:
+    for name, each in settings.destinations.items():
+        for topic in each.topics:
+            if not re.fullmatch(POSSIBLE_TOPIC, topic):
+                yield f"destinations.{name}.topics: {topic!r} matches no job, since a topic has {TOPIC_RULE}"
 
 
 def _skipped(settings: Settings) -> Iterator[str]:

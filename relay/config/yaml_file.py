@@ -1,58 +1,63 @@
-"""Reads a YAML 1.2 file into plain values, with the line of every key."""
+"""Reads a YAML file into plain values, with the line of every key."""
 
 import re
+from collections.abc import Container
 from pathlib import Path
 from typing import Any, cast
 
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from relay.config.errors import KeyPath, KeyProblem, Origin
-from relay.config.yaml_parser import NotYamlError, parse
+from relay.config.yaml_parser import NotYamlError, line_at, parse
+from relay.config.yaml_scalars import TAG_PREFIX, scalar_value
 from relay.errors import ConfigError
+from relay.rules.encoding import BOM, encoding_of
 
 MAX_BYTES = 1 << 20
 MAX_NODES = 200_000
 MAX_DEPTH = 20
-_LONGEST_NUMBER = 64  # characters; Python refuses to convert numbers of thousands of digits
-_PREFIX = "tag:yaml.org,2002:"
 # The tags that a mapping and a list may have.
-_MAP_TAGS, _SEQ_TAGS = (("", f"{_PREFIX}{name}") for name in ("map", "seq"))
-# The core schema of YAML 1.2: dates and words such as `yes` are text.
-_WORDS = {
-    **dict.fromkeys(("", "~", "null", "Null", "NULL"), None),
-    **dict.fromkeys(("true", "True", "TRUE"), True),
-    **dict.fromkeys(("false", "False", "FALSE"), False),
-}
-_INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
-_FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
+_MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # The colon between a key and its value, with the spaces and comments before it.
 _COLON = re.compile(r"(\s|#.*+)*+:")
-_TAGGED_TYPES: dict[str, tuple[type, ...]] = {
-    "null": (type(None),),
-    "bool": (bool,),
-    "int": (int,),
-    "float": (float, int),
-}
-
-Value = str | int | float | bool | None
 
 
-def read(path: Path) -> tuple[dict[str, Any], Origin]:
-    """Return the file's mapping, which is empty for an empty file, and the lines of its keys.
+def read_text(path: Path) -> str:
+    """Return the file's text, without a byte order mark.
 
-    Raises ConfigError if the file cannot be read, is not UTF-8, over 1 MiB, not YAML 1.2 or not a mapping, and for
-    duplicate keys and anchors, keys that are not text, unknown tags, and aliases that expand without bound. The error
-    quotes keys only, since a value may be a secret.
+    Raises ConfigError if the file cannot be read, is over 1 MiB, or is not UTF-8, UTF-16 or UTF-32.
     """
-    file = str(path)
     try:
-        text = _text(path)
-        node = parse(text)
+        with path.open("rb") as stream:
+            data = stream.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
+    if len(data) > MAX_BYTES:
+        raise ConfigError(f"{path}: over {MAX_BYTES} bytes; this is not a relay configuration")
+    encoding = encoding_of(data)
+    try:
+        return data.decode(encoding).lstrip(BOM)
+    except UnicodeDecodeError as error:
+        before = data[: error.start].decode(encoding)
+        line = line_at(before, len(before))
+        raise ConfigError(f"{path}:{line}: not {encoding} at byte {error.start}; save it as UTF-8") from None
+
+
+def parse_mapping(file: str, text: str, known_keys: Container[str]) -> tuple[dict[str, Any], Origin]:
+    """Return the mapping in the text of `file`, which is empty for an empty text, and the lines of its keys.
+
+    Raises ConfigError if the text is not YAML or not a mapping, and for duplicate keys, keys that are not text, unknown
+    tags, and aliases that expand without bound. The error quotes keys only, since a value may be a secret. Only
+    `known_keys` may be written without a colon.
+    """
+    try:
+        document = parse(text)
+        node = document.root
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, Origin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
             raise NotYamlError(_line(node), "the file must be a mapping of settings, such as `destinations:`")
-        reader = _Reader(text)
+        reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1)
         content = reader.mapping(node, ())
     except NotYamlError as error:
         raise ConfigError(f"{file}:{error.line}: {error.sentence}") from None
@@ -62,27 +67,15 @@ def read(path: Path) -> tuple[dict[str, Any], Origin]:
     return content, origin
 
 
-def _text(path: Path) -> str:
-    try:
-        with path.open("rb") as stream:
-            data = stream.read(MAX_BYTES + 1)
-        if len(data) > MAX_BYTES:
-            raise ConfigError(f"{path}: over {MAX_BYTES} bytes; this is not a relay configuration")
-        return data.decode("utf-8-sig")
-    except OSError as error:
-        raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise ConfigError(f"{path}:{line}: not UTF-8 at byte {error.start}; save it as UTF-8") from None
-
-
 class _Reader:
     """Converts nodes to plain values in one pass that follows aliases, and collects `lines` and `problems`."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool) -> None:
         self.lines: dict[KeyPath, int] = {}
         self.problems: list[KeyProblem] = []
         self._text = text
+        self._known_keys = known_keys
+        self._is_yaml_1_1 = is_yaml_1_1
         self._nodes = 0
         # The nodes read so far, and those around the current one.
         self._read: set[int] = set()
@@ -115,6 +108,7 @@ class _Reader:
         return content
 
     def _plain(self, node: Node, path: KeyPath, depth: int) -> Any:
+        node = _ordinary(node)
         if isinstance(node, MappingNode):
             self._check_tag(node, _MAP_TAGS, path)
             return self.mapping(node, path, depth)
@@ -125,7 +119,7 @@ class _Reader:
                 self.lines[*path, index] = _line(item)
             return [self._plain(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
         try:
-            return _value(cast("ScalarNode", node))
+            return scalar_value(cast("ScalarNode", node), is_yaml_1_1=self._is_yaml_1_1)
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
@@ -136,7 +130,7 @@ class _Reader:
             self._refuse_key(key, (*path, "?"))
             return "?"
         try:
-            value = _value(key)
+            value = scalar_value(key, is_yaml_1_1=self._is_yaml_1_1)
         except ValueError:
             value = None
         if not isinstance(value, str):
@@ -154,7 +148,8 @@ class _Reader:
     def _require_colon(self, key: Node, value: Node) -> None:
         """Refuses `{a: b, c}`: `c` may be the end of a password, as in {dsn: …:a,b@host}, so it must not be shown."""
         is_empty = value.start_mark.index == value.end_mark.index
-        if is_empty and not _COLON.match(self._text, key.end_mark.index):
+        is_known = isinstance(key, ScalarNode) and key.value in self._known_keys
+        if is_empty and not is_known and not _COLON.match(self._text, key.end_mark.index):
             raise NotYamlError(_line(key), "key without a colon; put text that contains a comma in quotes")
 
     def _count(self, node: Node, depth: int) -> None:
@@ -175,30 +170,15 @@ def _line(node: Node) -> int:
 
 
 def _merges(key: Node) -> bool:
-    return isinstance(key, ScalarNode) and not key.style and key.value == "<<" and not key.tag
+    is_plain = isinstance(key, ScalarNode) and not key.style and not key.tag
+    return (is_plain and key.value == "<<") or key.tag == f"{TAG_PREFIX}merge"
 
 
-def _value(node: ScalarNode) -> Value:
-    """Return the value of a scalar; raises ValueError with a sentence that does not quote it."""
-    text = str(node.value)
-    if not node.tag:
-        return text if node.style else _untagged(text)
-    if node.tag == f"{_PREFIX}str":
-        return text
-    types = _TAGGED_TYPES.get(node.tag.removeprefix(_PREFIX), ())
-    value = _untagged(text)
-    if not types or not isinstance(value, types) or (isinstance(value, bool) and bool not in types):
-        raise ValueError("the tag (!…) does not match the value; remove it, or quote text that begins with !")
-    return value
-
-
-def _untagged(text: str) -> Value:
-    if text in _WORDS:
-        return _WORDS[text]
-    if not (_INTEGER.fullmatch(text) or _FLOAT.fullmatch(text)):
-        return text
-    if len(text) > _LONGEST_NUMBER:
-        raise ValueError(f"number with {len(text)} characters; quote it if it is text")
-    if _INTEGER.fullmatch(text):
-        return int(text, 0) if text[:2] in ("0o", "0x") else int(text)
-    return float(text if text[-1].isdigit() or text[-1] == "." else text.replace(".", ""))
+def _ordinary(node: Node) -> Node:
+    """Return a `!!set` as a list, an `!!omap` as a mapping, and any other node as it is."""
+    if isinstance(node, MappingNode) and node.tag == f"{TAG_PREFIX}set":
+        return SequenceNode("", [key for key, _ in node.value], node.start_mark, node.end_mark)
+    is_omap = isinstance(node, SequenceNode) and node.tag == f"{TAG_PREFIX}omap"
+    if is_omap and all(isinstance(item, MappingNode) for item in node.value):
+        return MappingNode("", [pair for item in node.value for pair in item.value], node.start_mark, node.end_mark)
+    return node

@@ -12,9 +12,9 @@ import httpx
 
 from relay.errors import ConfigError
 from relay.http.client import ClientTransport
-from relay.http.connection import reason
 from relay.http.dial import Dialler
 from relay.http.resolver import Resolver
+from relay.http.tls_context import tls_context, why_unusable
 from relay.http.tokens import AuthorizedTransport, Tokens
 from relay.http.transport import Transport, opening
 from relay.model.delivery import ErrorClass, Fault, Result
@@ -65,7 +65,7 @@ class Sender:
             tls = destination.tls
             try:
                 if tls.contents and tls not in self._contexts:
-                    self._contexts[tls] = _context(tls)
+                    self._contexts[tls] = tls_context(tls)
             except OSError as error:
                 faults.append(f"destinations.{destination.name}.tls: {_unusable(tls, error).detail}")
         if faults:
@@ -139,7 +139,7 @@ class Sender:
 
     def _context(self, tls: Tls) -> ssl.SSLContext:
         if tls not in self._contexts:
-            self._contexts[tls] = _context(tls)
+            self._contexts[tls] = tls_context(tls)
         return self._contexts[tls]
 
 
@@ -154,15 +154,5 @@ def _client(destination: Destination) -> object:
     return destination.oauth2, destination.tls, destination.proxy, destination.egress, timeouts_s
 
 
-def _context(tls: Tls) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=tls.ca_file)
-    if tls.client_certificate_file is not None:
-        context.load_cert_chain(tls.client_certificate_file, tls.client_key_file)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls.minimum_version == "1.3" else ssl.TLSVersion.TLSv1_2
-    context.set_alpn_protocols(["http/1.1"])
-    return context
-
-
 def _unusable(tls: Tls, error: OSError) -> Fault:
-    files = ", ".join(filter(None, (tls.ca_file, tls.client_certificate_file, tls.client_key_file)))
-    return Fault(ErrorClass.TLS, f"cannot use the TLS files {files}: {reason(error)}")
+    return Fault(ErrorClass.TLS, why_unusable(tls, error))

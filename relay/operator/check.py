@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from relay.config import Settings, load, warnings
+from relay.config import Settings, database_file_faults, load, warnings
 from relay.database import clock, notifications
 from relay.database.faults import PRIVILEGE_MISSING, STANDBY, UNAVAILABLE
 from relay.database.fingerprints import FINGERPRINTS, disagreements
@@ -14,6 +14,7 @@ from relay.database.pool import Database, server_name
 from relay.database.problems import STANDBY_ADVICE, Problem, catalog_problems, sequence_problems
 from relay.database.schema_diff import diff_schema
 from relay.errors import ConfigError, DatabaseUnavailableError
+from relay.http.sender import Sender
 from relay.model.destination import Destination, PrivateKey
 from relay.operator.registry import Backfill, Destinations, RegisteredDestination
 from relay.rules.fingerprints import described
@@ -49,6 +50,7 @@ async def check(path: Path | None, *, compare_schema: bool = False) -> AsyncIter
     try:
         destinations = settings.resolved_destinations()
         settings.resolved_tokens()
+        Sender().read(destinations)
         yield Finding(
             "configuration", "ok", f"{counted(len(destinations), 'destination')}; {_timeouts(settings, destinations)}"
         )
@@ -70,7 +72,7 @@ async def _database(
     try:
         schema = await compare(settings.database.current_dsn())
     except DatabaseUnavailableError as error:
-        yield Finding("database", "fault", _one_line(error))
+        yield Finding("database", "fault", "; ".join([_one_line(error), *database_file_faults(settings)]))
         return
     except STANDBY:
         server = server_name(settings.database.current_dsn())
@@ -82,6 +84,8 @@ async def _database(
             yield finding
         return
     yield Finding("database", "ok", "reachable")
+    for sentence in database_file_faults(settings):
+        yield Finding("database", "warning", sentence)
     level: Literal["ok", "warning", "fault"] = "fault" if not schema.usable else "ok"
     yield Finding("schema", "warning" if schema.usable and schema.verdict != "same" else level, schema.sentence)
     if not schema.usable:

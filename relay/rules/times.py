@@ -4,12 +4,15 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 
+from relay.rules.durations import duration_s
+
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 # PostgreSQL stores years that Python cannot represent. These stand for every time before and after Python's range.
 EARLIEST, LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
 
 _LONGEST_AGE = timedelta(days=36_500)
+_LONGEST_DURATION = timedelta(days=9_999)
 
 
 # A day or a week of ISO 8601 without a time, and its zone. `fromisoformat` would read "+02:00" as a time of day.
@@ -65,9 +68,10 @@ def _with_time_of_day(text: str, *, end: bool) -> str:
 
 def parse_duration(text: str) -> float:
     """Parses a duration such as 30m, 2h or 7d. Returns seconds. Raises ValueError with a message for the operator."""
-    if not (match := re.fullmatch(r"(\d{1,4})([smhd])", text)):
+    seconds = duration_s(text)
+    if seconds is None or seconds > _LONGEST_DURATION.total_seconds():
         raise ValueError(f"{text!r} is not a duration such as 30m, 2h, 7d")
-    return timedelta(**{_UNITS[match[2]]: int(match[1])}).total_seconds()
+    return seconds
 
 
 def instant(at: datetime | None) -> str:

@@ -137,6 +137,11 @@ MATRIX: dict[str, Values] = {
             "keda": {"enabled": True, "existingSecret": "keda", "key": "connection", "waitPerPodSeconds": 5},
         },
     },
+    "durations": DATABASE
+    | {
+        "config": {"replica": {"drain_s": "1m", "lease_s": "2 min"}, "retention": {"dead_s": "30d"}},
+        "destinations": {"billing": BILLING | {"deadline_s": "30s", "retry": {"cap_s": "1h30m"}}},
+    },
     "closed network": DATABASE
     | {
         "networkPolicy": {

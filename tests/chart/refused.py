@@ -26,7 +26,7 @@ WRONG: dict[str, Values] = {
     "destinations.Billing": {"destinations": {"Billing": BILLING}},
     "config.replica.drain": {"config": {"replica": {"drain": 10}}},
     "config.replica.termination_grace_s": {"config": {"replica": {"termination_grace_s": 10}}},
-    "config.replica.lease_s": {"config": {"replica": {"lease_s": "60s"}}},
+    "config.replica.lease_s": {"config": {"replica": {"lease_s": "60 moons"}}},
     "config.destinations": {"config": {"destinations": {}}},
     "config.web.port": {"config": {"web": {"port": 1}}},
     "resources.limits": {"resources": {"limits": None}},
@@ -57,6 +57,10 @@ CONTRADICTORY: dict[str, Values] = {
     },
     "destinations.billing.deadline_s is 20 s, but must be less than 20 s: config.replica.drain_s (25 s) less 5 s": {
         "destinations": {"billing": BILLING | {"deadline_s": 20}}
+    },
+    "destinations.billing.deadline_s is 90 s, but must be less than 85.5 s: config.replica.drain_s (90.5 s)": {
+        "destinations": {"billing": BILLING | {"deadline_s": "1.5 min"}},
+        "config": {"replica": {"drain_s": "1m30s500ms", "lease_s": "1h"}},
     },
     "autoscaling.minReplicas (9) is greater than autoscaling.maxReplicas (8)": {
         "autoscaling": {"enabled": True, "minReplicas": 9}

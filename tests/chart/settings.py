@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from relay.config.settings import Settings
+from relay.rules.durations import DURATION
 from tests.chart.helm import CHART
 
 Schema = dict[str, Any]
@@ -30,7 +31,7 @@ _KINDS: Mapping[str, Schema] = {
     "{env: NAME} or {file: PATH}": {"$ref": "#/definitions/reference"},
     "text, {env: NAME} or {file: PATH}": _TEXT_OR_REFERENCE,
     "URL, {env: NAME} or {file: PATH}": {
-        "anyOf": [{"type": "string", "pattern": "^https?://"}, {"$ref": "#/definitions/reference"}]
+        "anyOf": [{"type": "string", "pattern": "^[Hh][Tt][Tt][Pp][Ss]?://"}, {"$ref": "#/definitions/reference"}]
     },
     "topic, `prefix.*` or `*`": _TEXT,
     "any, public, list of networks": {
@@ -89,6 +90,8 @@ def _converted(schema: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
     if kind := _KINDS.get(schema["type"]):
         return kind | described
     kept = {key: each for key, each in schema.items() if key in _KEPT} | described
+    if schema.get("format") == "seconds":  # the bounds apply to a number, the pattern to a text
+        kept |= {"type": ["number", "string"], "pattern": f"^{DURATION}$"}
     if "items" in schema:
         kept["items"] = _converted(schema["items"], levels, path)
     if isinstance(schema.get("additionalProperties"), dict):

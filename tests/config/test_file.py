@@ -62,8 +62,7 @@ def test_a_byte_order_mark_is_ignored(loaded: Load) -> None:
     ("text", "line"),
     [
         (b"log: \xff", "relay.yaml:1: not UTF-8 at byte 5; save it as UTF-8"),
-        ("log: {}".encode("utf-16"), "relay.yaml:1: not UTF-8 at byte 0; save it as UTF-8"),
-        ("log: {}".encode("utf-16-le"), f"relay.yaml:1: {CONTROL}"),
+        ("\ufeff\nlog: {}".encode("utf-16-le")[:-1], "relay.yaml:2: not UTF-16LE at byte 16; save it as UTF-8"),
         (b"log:\n  level: a\0b", f"relay.yaml:2: {CONTROL}"),
         (
             "log:\n  level: info\nlog: {}",

@@ -22,7 +22,7 @@ UNSIGNED = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n
         ("replica: {name: a b}", "replica.name: 'a b': expected up to 200 visible ASCII characters"),
         ("replica: {lease_s: .inf}", "replica.lease_s: inf: must be a finite number"),
         ("replica: {lease_s: soon}",
-         "replica.lease_s: 'soon': must be a valid number, unable to parse string as a number"),
+         "replica.lease_s: 'soon': expected seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 7d"),
         ("replica: {poll_s: 0}", "replica.poll_s: 0: must be greater than 0"),
         ("replica: {poll_s: true}", "replica.poll_s: true: must be a number"),
         ("database: {pool_size: 1}", "database.pool_size: 1: must be greater than or equal to 2"),

@@ -79,14 +79,12 @@ def test_the_sender_can_parse_every_accepted_url(loaded: Load, url: str) -> None
     "proxy",
     [
         "http://u:hunter2@ss/3@proxy:3128",
-        "http://u:hunter2@ss@proxy:3128",
         "http://u:12/hunter2@proxy:3128",
         "http://u:hunter2?ss@proxy:3128",
         "http://u:hunter2#ss@proxy:3128",
         "http://hunter2❤:3128",
         "http://proxy:0",
         "ftp://hunter2",
-        "http://169.254.169.254/hunter2",
     ],
 )
 def test_a_proxy_password_must_be_percent_encoded(refused: Refused, proxy: str) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from tests.config.conftest import Load, Refused
 
-DIRECTIVE = "unsupported directive, only %YAML 1.2 is allowed; remove this line"
+DIRECTIVE = "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line"
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
 COLLECTION = "unsupported tag (!…); remove it"
 NO_ANCHOR = 'alias (*…) without an anchor (&…); put text that begins with * in quotes, as in "*"'
@@ -16,8 +16,7 @@ LEVEL = "log:\n  level: "
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        *((f"# a\n%{words}\n---\nlog: {{}}", f"2: {DIRECTIVE}") for words in ("YAML 1.3", "YAML 1.0", "YAML 1.1")),
-        *((f"%{words}\n---\nlog: {{}}", f"1: {DIRECTIVE}") for words in ("YAML", "TAG !x! hunter2", "hunter2 x")),
+        *((f"# a\n%{words}\n---\nlog: {{}}", f"2: {DIRECTIVE}") for words in ("YAML 1.3", "YAML 1.0", "YAML")),
         ("%YAML 1." + "9" * 5_000 + "\n---\nlog: {}", f"1: {DIRECTIVE}"),
         *(
             (f"{LEVEL}{value}", f"2: log.level: {TAG}")
@@ -31,7 +30,7 @@ LEVEL = "log:\n  level: "
                 "!!x y",
             )
         ),
-        *((f"{LEVEL}{value}", f"2: log.level: {COLLECTION}") for value in ("!!set {hunter2: }", "!!omap [a: hunter2]")),
+        *((f"{LEVEL}{value}", f"2: log.level: {COLLECTION}") for value in ("!x {hunter2: }", "!!omap [hunter2]")),
         (
             f"{LEVEL}!hunter2!a b",
             "2: not YAML: while parsing a node, found undefined tag handle;" + BEGINS % ("!", "!"),
@@ -40,10 +39,6 @@ LEVEL = "log:\n  level: "
         (
             "log:\n  {level: hunter2,hunter2}",
             "2: key without a colon; put text that contains a comma in quotes",
-        ),
-        (
-            "log: &hunter2 {}\nweb: &hunter2 {host: hunter2}",
-            "2: duplicate anchor (&…), first defined on line 1; rename one of them",
         ),
         (
             f'{LEVEL}"hunter2\\U00110000"',

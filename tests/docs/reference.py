@@ -16,12 +16,13 @@ working directory if it exists. An environment variable overrides a key in the f
 defaults below. A variable replaces the whole key that it names. Lists and mappings are written as JSON in a variable,
 and an empty variable counts as not set. Destinations can be set only in the file.
 
-Secrets are given by reference: `{env: NAME}` reads an environment variable, `{file: PATH}` reads a file, without its
-trailing newline. Relative paths start at the working directory. Secrets are never printed.
+Secrets are given by reference: `{env: NAME}` reads an environment variable, `{file: PATH}` reads a file. Relative paths
+start at the working directory. Secrets are never printed.
 
-As YAML 1.2 specifies, dates and words such as `yes` and `no` are text. Anchors, aliases and merge keys are supported.
-Duplicate anchors, directives other than `%YAML 1.2`, and tags that are not in the core schema are errors. Text that
-begins with `*`, `&`, `!`, `%` or `@` must be in quotes.
+As YAML 1.2 specifies, dates and words such as `yes` and `no` are text. In a file that begins with `%YAML 1.1`, numbers
+follow that version: `010` is 8, and `1:30` is 90. Anchors, aliases and merge keys are supported; an alias stands for
+the latest anchor of its name. Tags of other programs are errors. Text that begins with `*`, `&`, `!`, `%` or `@` must
+be in quotes.
 
 Unknown keys, duplicate keys and unknown `RELAY_` variables are errors, except variables that the file refers to and
 those that Kubernetes sets for a Service.
@@ -31,7 +32,8 @@ changes or, if there is an error, none. Even then it keeps reading the secrets o
 programs may renew them. Changes of `database`, `replica`, `tracing` and `web`, and of environment variables, take
 effect at the next start.
 
-Keys that end in `_s` are in seconds.
+A key of the type seconds takes a number, or a duration with the units `ms`, `s`, `m`, `h`, `d` and `w`, such as `30s`,
+`1.5h`, `1h30m` or `5 minutes`. So do its variable and its value in the chart.
 
 This page is generated from the code by `make docs`.
 """
@@ -49,6 +51,25 @@ _RULES = """\
 - `http://` to a host other than loopback requires `insecure_http: true`.
 - `tls.client_key_file` requires `tls.client_certificate_file`.
 - The headers `Authorization` and `Cookie` must be given by reference.
+"""
+
+_FILES = """\
+## How files may be saved
+
+- **The configuration and secrets** may be UTF-8, UTF-16 or UTF-32, with a byte order mark, any line ends, and blank
+  lines around the content.
+- **In the configuration**, a no-break space or an invisible character outside quotes and comments is reported with its
+  line and column.
+- **`secrets`, bearer and dashboard tokens, URLs and headers** lose spaces and invisible characters at their ends.
+- **Passwords, client secrets and the keys of `signatures`** keep them, since any text is valid there. `relay check`
+  warns of them. It also warns of a byte order mark, because the other side may read it as a part of the secret.
+- **Certificates and private keys** are PEM in UTF-8, with or without a byte order mark, with LF or CRLF. `relay check`
+  names a file that is UTF-16, binary or indented, or that has lost its line breaks. This includes the database's files
+  and those in `SSL_CERT_FILE` and `OTEL_*`. A destination's key must not have a passphrase.
+- **libpq's password file and service file** are UTF-8 without a byte order mark. `relay check` names one that is not.
+
+A secret in an environment variable is read like one in a UTF-8 file. Only the first byte order mark is dropped, so a
+secret that really begins with U+FEFF needs two.
 """
 
 _CREDENTIALS = """\
@@ -128,7 +149,7 @@ def reference() -> str:
             section = sections[about["$ref"].rpartition("/")[2]]
             rows = _rows(section, sections, f"RELAY_{name.upper()}_", "")
             parts.append(f"## `{name}`\n\n{section['description']}\n\n{_table(rows)}")
-    return "\n".join([*parts, _CREDENTIALS, _RULES])
+    return "\n".join([*parts, _CREDENTIALS, _FILES, _RULES])
 
 
 def _table(rows: Iterator[str]) -> str:
@@ -173,6 +194,8 @@ def _type(schema: Schema) -> str:
     if values := schema.get("enum"):
         return ", ".join(f"`{value}`" for value in values)
     name = str(schema["type"])
+    if schema.get("format") == "seconds":
+        return "seconds" + _bounds(schema)
     if name == "array":
         return f"list of {_type(schema['items'])}"
     if name == "object":

@@ -14,6 +14,7 @@ import trustme
 
 from relay.database.migrate import migrate
 from relay.demo.sandbox import NOBODY, Sandbox, is_root
+from relay.operator.check import check
 from tests.conftest import OPTIONS
 from tests.harness.postgres import Postgres
 from tests.majors import binaries
@@ -184,3 +185,50 @@ async def test_a_password_file_readable_by_others_is_not_used(
     refused = await relay.command("status")
     assert refused.code == 3
     assert "has group or world access" in refused.error
+
+
+@pytest.mark.parametrize(
+    ("user", "key", "name", "encoding", "cause"),
+    [
+        ("by_password", "passfile", "passfile", "utf-8-sig", "begins with a byte order mark"),
+        ("by_certificate", "sslrootcert", "ca.pem", "utf-16", "is saved as UTF-16"),
+        ("by_certificate", "sslkey", "client.key", "utf-16", "is saved as UTF-16"),
+    ],
+)
+async def test_check_names_the_file_that_libpq_cannot_read(
+    secured: Secured,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    user: str,
+    key: str,
+    name: str,
+    encoding: str,
+    cause: str,
+) -> None:
+    saved = tmp_path / name
+    saved.write_text((secured.folder / name).read_text(), encoding)
+    saved.chmod(0o600)
+    monkeypatch.setenv("RELAY_DATABASE_DSN", f"{getattr(secured, user)}&{key}={saved}")
+    [fault] = [each async for each in check(Path(os.devnull)) if each.level == "fault"]
+    assert f"the database's {key} {saved} {cause}" in fault.sentence
+
+
+async def test_libpq_reads_pem_files_with_a_byte_order_mark_and_crlf(
+    secured: Secured, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("ca.pem", "client.pem", "client.key"):
+        (tmp_path / name).write_text((secured.folder / name).read_text(), "utf-8-sig", newline="\r\n")
+        (tmp_path / name).chmod(0o600)
+    monkeypatch.setenv("RELAY_DATABASE_DSN", Secured(secured.postgres, tmp_path).by_certificate)
+    assert [each.level async for each in check(Path(os.devnull)) if each.subject == "database"] == ["ok"]
+
+
+async def test_check_faults_on_a_destinations_authority_in_utf_16(
+    secured: Secured, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ca, file = tmp_path / "ca.pem", tmp_path / "relay.yaml"
+    ca.write_text((secured.folder / "ca.pem").read_text(), "utf-16")
+    file.write_text(f"destinations: {{a: {{url: 'https://a.example', signed: false, tls: {{ca_file: {ca}}}}}}}")
+    monkeypatch.setenv("RELAY_DATABASE_DSN", secured.by_certificate)
+    [fault] = [each async for each in check(file) if each.level == "fault"]
+    assert f"{ca} is saved as UTF-16" in fault.sentence

@@ -40,9 +40,23 @@
 {{- end -}}
 {{- end }}
 
+{{- /* The seconds of a number, or of a duration such as 1m30s. The schema has checked its form. */ -}}
+{{- define "relay.seconds" -}}
+{{- if kindIs "string" . -}}
+  {{- $units := dict "ms" 0.001 "s" 1 "m" 60 "h" 3600 "d" 86400 "w" 604800 -}}
+  {{- $seconds := 0.0 -}}
+  {{- range regexFindAll "[0-9.]+[^a-z]?[a-z]+" . -1 -}}
+    {{- $seconds = addf $seconds (mulf (regexFind "[0-9.]+" . | float64) (get $units (regexFind "ms|[a-z]" .))) -}}
+  {{- end -}}
+  {{- $seconds -}}
+{{- else -}}
+  {{- . -}}
+{{- end -}}
+{{- end }}
+
 {{- define "relay.drainSeconds" -}}
 {{- $replica := default dict .Values.config.replica -}}
-{{- hasKey $replica "drain_s" | ternary $replica.drain_s 25 -}}
+{{- hasKey $replica "drain_s" | ternary $replica.drain_s 25 | include "relay.seconds" -}}
 {{- end }}
 
 {{- /* After the drain, a replica needs up to 10 s to write the last outcomes and close its connections. */ -}}
@@ -83,9 +97,11 @@
 {{- range $name, $each := .destinations -}}
   {{- $_ := set $deadlines (printf "destinations.%s" $name) (get (default dict $each) "deadline_s" | default $inherited) -}}
 {{- end -}}
-{{- range $limit, $seconds := $limits -}}
-  {{- range $place, $deadline := $deadlines -}}
-    {{- if ge (addf $deadline 5) ($seconds | float64) -}}
+{{- range $limit, $written := $limits -}}
+  {{- $seconds := include "relay.seconds" $written | float64 -}}
+  {{- range $place, $written := $deadlines -}}
+    {{- $deadline := include "relay.seconds" $written | float64 -}}
+    {{- if ge (addf $deadline 5) $seconds -}}
       {{- fail (printf "%s.deadline_s is %v s, but must be less than %v s: config.replica.%s (%v s) less 5 s. Lower it, or raise %s" $place $deadline (subf $seconds 5) $limit $seconds $limit) -}}
     {{- end -}}
   {{- end -}}

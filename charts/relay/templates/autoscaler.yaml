@@ -3,7 +3,10 @@
 {{- if gt (.minReplicas | int) (.maxReplicas | int) }}
 {{- fail (printf "autoscaling.minReplicas (%d) is greater than autoscaling.maxReplicas (%d)" (.minReplicas | int) (.maxReplicas | int)) }}
 {{- end }}
-{{- if .keda.enabled }}
+{{- /* Where targetCPUUtilizationPercentage is written, it replaces targetCPU, even if it is null. */}}
+{{- $percent := .targetCPUUtilizationPercentage }}
+{{- $cpu := and (not (hasKey . "targetCPUUtilizationPercentage")) .targetCPU }}
+{{- if (.keda).enabled }}
 {{- if .metrics }}
 {{- fail "autoscaling.metrics and autoscaling.keda.enabled are both set; keep one of them" }}
 {{- end }}
@@ -41,14 +44,20 @@ spec:
         targetQueryValue: {{ .keda.waitPerPodSeconds | quote }}
       authenticationRef:
         name: {{ include "relay.fullname" $ }}
-    {{- with .targetCPU }}
+    {{- with $percent }}
+    - type: cpu
+      metricType: Utilization
+      metadata:
+        value: {{ . | int | quote }}
+    {{- end }}
+    {{- with $cpu }}
     - type: cpu
       metricType: AverageValue
       metadata:
         value: {{ . | quote }}
     {{- end }}
 {{- else }}
-{{- if not (or .targetCPU .metrics) }}
+{{- if not (or $cpu $percent .metrics) }}
 {{- fail "autoscaling.enabled needs autoscaling.targetCPU, autoscaling.metrics or autoscaling.keda.enabled" }}
 {{- end }}
 apiVersion: autoscaling/v2
@@ -62,7 +71,15 @@ spec:
   minReplicas: {{ .minReplicas | int }}
   maxReplicas: {{ .maxReplicas | int }}
   metrics:
-    {{- with .targetCPU }}
+    {{- with $percent }}
+    - type: Resource
+      resource:
+        name: cpu
+        target:
+          type: Utilization
+          averageUtilization: {{ . | int }}
+    {{- end }}
+    {{- with $cpu }}
     - type: Resource
       resource:
         name: cpu

@@ -13,7 +13,7 @@ spec:
   {{- end }}
   containers:
     - {{ include "relay.container" (dict "root" $ "name" "check" "args" (list "check")) | indent 6 | trim }}
-    {{- with .Values.test.destination }}
+    {{- with (.Values.test).destination }}
     {{- $deliver := dict "root" $ "name" "deliver" "owner" true "args" (list "-c" ($.Files.Get "files/deliver.py") .) }}
     - {{ include "relay.container" $deliver | indent 6 | trim }}
       command: [python]

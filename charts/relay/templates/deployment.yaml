@@ -5,7 +5,9 @@ spec:
   {{- if not .Values.autoscaling.enabled }}
   replicas: {{ .Values.replicaCount | int }}
   {{- end }}
+  {{- if hasKey .Values "revisionHistoryLimit" }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit | int }}
+  {{- end }}
   minReadySeconds: {{ .Values.minReadySeconds | int }}
   strategy: {{- toYaml .Values.strategy | nindent 4 }}
   selector:

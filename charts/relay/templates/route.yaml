@@ -1,4 +1,4 @@
-{{- if and (or .Values.ingress.enabled .Values.httpRoute.enabled) (not .Values.service.enabled) }}
+{{- if and (or (.Values.ingress).enabled (.Values.httpRoute).enabled) (not .Values.service.enabled) }}
 {{- fail "ingress.enabled and httpRoute.enabled need service.enabled" }}
 {{- end }}
 {{- $adminPath := (.Values.config.web).admin_path | default "/admin" }}

@@ -40,7 +40,7 @@ spec:
       restartPolicy: Never
       {{- $pod := dict "root" $ "config" (printf "%s-setup" (include "relay.fullname" .)) "serviceAccount" $account }}
       {{- include "relay.pod" $pod | nindent 6 }}
-      {{- $first := .Values.initContainers }}
+      {{- $first := .Values.initContainers | default list }}
       {{- if and .Values.migrate.enabled $syncs }}
       {{- $first = append $first (include "relay.container" $migrate | fromYaml) }}
       {{- end }}

@@ -1,0 +1,76 @@
+"""Checks the files that libpq and OpenSSL read themselves, since they skip faulty parts or fail without the cause."""
+
+import contextlib
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from relay.config.dsn import parameters
+from relay.config.settings import Settings
+from relay.model.destination import Tls
+from relay.rules.encoding import BOM, encoding_of
+from relay.rules.pem import MAX_FILE_BYTES, Kind, files_of, has_block, is_binary, pem_fault
+
+# Each parameter of libpq that names a file: its variable, its default below the home directory, and the kind of PEM.
+_LIBPQ: dict[str, tuple[str, str, Kind | None]] = {
+    "sslrootcert": ("PGSSLROOTCERT", ".postgresql/root.crt", "certificate"),
+    "sslcert": ("PGSSLCERT", ".postgresql/postgresql.crt", "certificate"),
+    "sslkey": ("PGSSLKEY", ".postgresql/postgresql.key", "private key"),
+    "sslcrl": ("PGSSLCRL", ".postgresql/root.crl", "revocation list"),
+    "passfile": ("PGPASSFILE", ".pgpass", None),
+    "servicefile": ("PGSERVICEFILE", ".pg_service.conf", None),
+}
+_VARIABLES: dict[str, Kind] = {
+    "SSL_CERT_FILE": "certificate",
+    **{
+        f"OTEL_EXPORTER_OTLP_{signal}{name}": "private key" if name == "CLIENT_KEY" else "certificate"
+        for signal in ("", "TRACES_", "METRICS_")
+        for name in ("CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY")
+    },
+}
+
+
+def database_file_faults(settings: Settings, environ: Mapping[str, str] = os.environ) -> list[str]:
+    """Return a sentence for each certificate, key, password file or service file that libpq cannot read completely."""
+    faults = []
+    for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn)):
+        given = parameters(dsn.get_secret_value()) or {}
+        for key, (variable, default, kind) in _LIBPQ.items():
+            file = given.get(key) or environ.get(variable) or f"{environ.get('HOME', '')}/{default}"
+            data = _content(file)
+            if not data or (key == "sslkey" and is_binary(data)):  # libpq reads keys in DER too
+                continue
+            if fault := pem_fault(data, kind) if kind else _text_fault(data):
+                faults.append(f"the database's {key} {file} {fault}")
+    return list(dict.fromkeys(faults))
+
+
+def tls_file_faults(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
+    """Yield a sentence for each faulty file that a variable names, and each that a destination can use only in part.
+
+    The sender reports the files that a destination cannot use at all.
+    """
+    for variable, kind in _VARIABLES.items():
+        if (data := _content(environ.get(variable, ""))) and (fault := pem_fault(data, kind)):
+            yield f"{variable}: {environ[variable]} {fault}"
+    sections = {each.tls for each in settings.destinations.values()}
+    for file, kind in sorted({named for section in sections for named in files_of(Tls(**section.model_dump()))}):
+        if has_block(data := _content(file), kind) and (fault := pem_fault(data, kind)):
+            yield f"{file} {fault}"
+
+
+def _text_fault(data: bytes) -> str | None:
+    if (encoding := encoding_of(data)) != "UTF-8":
+        return f"is saved as {encoding}; save it as UTF-8 without a byte order mark"
+    if data.startswith(BOM.encode()):
+        return "begins with a byte order mark, so libpq cannot read its first line; save it as UTF-8 without one"
+    return None
+
+
+def _content(file: str) -> bytes:
+    """Return nothing if the file is missing or unreadable: it may be optional, and otherwise the library says so."""
+    with contextlib.suppress(OSError, ValueError):
+        if Path(file).is_file():
+            with Path(file).open("rb") as stream:
+                return stream.read(MAX_FILE_BYTES)
+    return b""

@@ -1,0 +1,39 @@
+"""Makes the TLS context of a destination from its files, and says why a file cannot be used."""
+
+import contextlib
+import ssl
+from pathlib import Path
+from typing import NoReturn
+
+from relay.http.connection import reason
+from relay.model.destination import Tls
+from relay.rules.pem import MAX_FILE_BYTES, files_of, pem_fault
+
+
+def tls_context(tls: Tls) -> ssl.SSLContext:
+    """Return the context for connections with these settings. Raises OSError."""
+    context = ssl.create_default_context(cafile=tls.ca_file)
+    if tls.client_certificate_file is not None:
+        context.load_cert_chain(tls.client_certificate_file, tls.client_key_file, _no_passphrase)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls.minimum_version == "1.3" else ssl.TLSVersion.TLSv1_2
+    context.set_alpn_protocols(["http/1.1"])
+    return context
+
+
+def why_unusable(tls: Tls, error: OSError) -> str:
+    """Return a sentence about the error of `tls_context`, with the file and the remedy if they can be found."""
+    files = ", ".join(filter(None, (tls.ca_file, tls.client_certificate_file, tls.client_key_file)))
+    return f"cannot use the TLS files {files}: {_file_fault(tls) or reason(error)}"
+
+
+def _file_fault(tls: Tls) -> str | None:
+    for file, kind in files_of(tls):
+        with contextlib.suppress(OSError), Path(file).open("rb") as stream:
+            if fault := pem_fault(stream.read(MAX_FILE_BYTES), kind):
+                return f"{file} {fault}"
+    return None
+
+
+def _no_passphrase() -> NoReturn:
+    """Keeps OpenSSL from asking for the passphrase on the terminal, which would stop the event loop."""
+    raise OSError("the private key is encrypted; remove its passphrase with `openssl pkey`")

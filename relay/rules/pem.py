@@ -1,0 +1,63 @@
+"""Why OpenSSL cannot read a PEM file, or skips a part of it. Its own errors do not say."""
+
+import re
+from typing import Literal
+
+from relay.model.destination import Tls
+from relay.rules.encoding import BOM, encoding_of
+
+Kind = Literal["certificate", "private key", "revocation list"]
+
+# Larger than any certificate bundle. The limit ends the read of a device such as /dev/zero.
+MAX_FILE_BYTES = 16 << 20
+_LABELS: dict[Kind, str] = {"certificate": "CERTIFICATE", "private key": "PRIVATE KEY", "revocation list": "CRL"}
+_BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
+# DER and PKCS #12 begin with a SEQUENCE that has a long or an indefinite length.
+_BINARY = re.compile(rb"\x30[\x80-\x84]")
+
+
+def files_of(tls: Tls) -> list[tuple[str, Kind]]:
+    """Return each file of a destination with what it must contain. Without a key's file, the certificate's has both."""
+    wanted: list[tuple[str | None, Kind]] = [
+        (tls.ca_file, "certificate"),
+        (tls.client_certificate_file, "certificate"),
+        (tls.client_key_file or tls.client_certificate_file, "private key"),
+    ]
+    return [(file, kind) for file, kind in wanted if file]
+
+
+def has_block(data: bytes, kind: Kind) -> bool:
+    """Whether the file has the first line of a block of this kind, in a form that OpenSSL recognises."""
+    pattern = rf"^(?:{BOM})?-----BEGIN [A-Z0-9 ]*{_LABELS[kind]}-----[ \t\r]*$"
+    return re.search(pattern.encode(), data, re.MULTILINE) is not None
+
+
+def is_binary(data: bytes) -> bool:
+    """Whether the file is DER or PKCS #12."""
+    return _BINARY.match(data) is not None
+
+
+def pem_fault(data: bytes, kind: Kind) -> str | None:
+    """Return what is wrong with a file that should contain `kind`, and the remedy; or None. It quotes no content."""
+    if (encoding := encoding_of(data)) != "UTF-8":
+        return f"is saved as {encoding}; save it as UTF-8"
+    if "-----BEGIN".encode("utf-16-le") in data:
+        return "has a part in UTF-16, as PowerShell's >> appends it; save all of it as UTF-8"
+    if not data.strip():
+        return "is empty"
+    if is_binary(data):
+        return "is binary (DER or PKCS #12); convert it to PEM, with `openssl x509`, `openssl pkey` or `openssl pkcs12`"
+    if fault := _line_fault(data.decode(errors="replace")):
+        return fault
+    return None if has_block(data, kind) else f"contains no {kind}: no line is -----BEGIN {_LABELS[kind]}-----"
+
+
+def _line_fault(text: str) -> str | None:
+    for number, line in enumerate(text.split("\n"), 1):
+        content = line.removeprefix(BOM).rstrip(" \t\r")
+        if not _BOUNDARY.search(content) or _BOUNDARY.fullmatch(content) or content.startswith("#"):
+            continue
+        if _BOUNDARY.fullmatch(content.strip()):
+            return f"has spaces around line {number}; remove the indentation of all lines"
+        return f"has lost line breaks in line {number}; -----BEGIN and -----END each need a line of their own"
+    return None
