@@ -1,8 +1,8 @@
 """A merge: the backfill of a destination that is registered already, and so has jobs of its own.
 
 The destination gets a copy of each job of the source whose event it lacks. Its own jobs have lower ids than any copy
-can get, so those that belong behind a copy are moved. A copied or moved job gets its old id plus one fixed number,
-which keeps the order of all. The phases are:
+can get, so those that belong behind a copy are moved. Copied and moved jobs get reserved ids in the order of their
+old ids. The phases are:
 
 - `check`: Pause the destination. Wait until every open transaction has ended, so that all later jobs are routed to it,
   and until none of its jobs runs. Note its jobs. Count the late copies: those of which a later job of the entity was
@@ -74,11 +74,6 @@ class Merge:
             await self._database.transact(("merge_reserve", self._parameters))
         if state.phase in {"check", "copy"}:
             await self._steps.others_ended()
-            if await self._database.transact(("merge_shift", self._parameters)) == [[(False,)]]:
-                raise RelayError(
-                    f"the backfill of {self._name} has reserved too few ids; "
-                    f"run `relay backfill {self._name} --abort`, and begin again"
-                )
             # Also above the reserved ids: the jobs of one event can have ids on both sides of them.
             await self._note(noted, await self._last_id())
             await self._copy()
@@ -119,7 +114,8 @@ class Merge:
         while after is not None:
             self._steps.check_stop()
             scan = {**self._parameters, "after": after, "up_to": up_to}
-            [[(after, _, late_ids, late_entities)]] = await self._database.transact(("merge_missing", scan))
+            [[(scanned_ids, _, late_ids, late_entities)]] = await self._database.transact(("merge_missing", scan))
+            after = max(scanned_ids, default=None)
             jobs += len(late_ids)
             entities.update(late_entities)
         if jobs:
@@ -138,9 +134,10 @@ class Merge:
                     return
                 [(after, up_to)] = locked
                 scan = {**self._parameters, "after": after, "up_to": up_to}
-                [(scanned, ids, late_ids, _)] = await transaction.fetch("merge_missing", scan)
-                await transaction.fetch("merge_copy", {**self._parameters, "ids": ids, "late_ids": late_ids})
-                await transaction.fetch("merge_copied", {**self._parameters, "up_to": scanned})
+                [(scanned_ids, ids, late_ids, _)] = await transaction.fetch("merge_missing", scan)
+                found = {"scanned_ids": scanned_ids, "ids": ids, "late_ids": late_ids}
+                await transaction.fetch("merge_copy", {**self._parameters, **found})
+                await transaction.fetch("merge_copied", {**self._parameters, "up_to": max(scanned_ids, default=None)})
 
     async def _move(self) -> None:
         before: int | None = _LAST_ID

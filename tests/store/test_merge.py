@@ -104,6 +104,18 @@ async def test_past_jobs_come_before_those_that_wait_since_the_sync(merging: Mer
     assert await merging.deliver() == {"e": ["e1", "e2", "e3", "e4", "e5", "e6"], "f": ["f1"], "g": ["g1"]}
 
 
+async def test_ids_may_have_gaps_of_any_size(merging: Merging) -> None:
+    await merging.insert("e1")
+    # As after `relay advance-ids`.
+    await merging.jobs.connection.execute("SELECT setval('outbox.job_id_seq', 1e15::bigint)")
+    await merging.insert("e2")
+    await merging.sync()
+    await merging.insert("e3")
+    await merging.run()
+    assert await merging.deliver() == {"e": ["e1", "e2", "e3"]}
+    assert await merging.jobs.value("SELECT last_value FROM outbox.job_id_seq") < 1e15 + 2e7
+
+
 async def test_deliveries_of_entities_without_a_past_are_no_obstacle(merging: Merging) -> None:
     await merging.insert("e1")
     await merging.sync()

@@ -1,6 +1,6 @@
 -- Scans `width` jobs of all destinations after the id `after`, for the selected jobs of the source whose events the
--- merge's destination lacks. Returns the last id scanned, null if there was none; the ids of these jobs; and the ids and
--- entity keys of those that are late: a later job of their entity was sent.
+-- merge's destination lacks. Returns the ids scanned, in order; the ids of these jobs; and the ids and entity keys of
+-- those that are late: a later job of their entity was sent.
 --
 -- The jobs of one event are equal in idempotency key, topic, entity key and the start of their transaction. An erased
 -- job has lost its entity key.
@@ -56,7 +56,7 @@ missing AS MATERIALIZED (
        AND (m.since IS NULL OR f.created_at >= m.since)
        AND (m.topic IS NULL OR f.topic = m.topic OR (right(m.topic, 1) = '*' AND starts_with(f.topic, left(m.topic, -1))))
 )
-SELECT (SELECT max(f.id) FROM found f) AS last_id,
+SELECT ARRAY(SELECT f.id FROM found f ORDER BY f.id) AS scanned_ids,
        ARRAY(SELECT m.id FROM missing m) AS ids,
        ARRAY(SELECT m.id FROM missing m WHERE m.late) AS late_ids,
        ARRAY(SELECT DISTINCT m.entity_key FROM missing m WHERE m.late) AS late_entities

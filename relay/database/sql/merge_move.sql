@@ -8,7 +8,7 @@
 -- index   backfill_job_pkey; job_pkey; job_lane.
 -- order   id, descending.
 WITH scanned AS MATERIALIZED (
-    SELECT n.job_id
+    SELECT n.job_id, n.new_id
       FROM outbox.backfill_job n
      WHERE n.job_id < %(before)s::bigint AND (n.destination = %(destination)s::text) IS TRUE
      ORDER BY n.job_id DESC
@@ -30,7 +30,7 @@ judged AS MATERIALIZED (
                    LIMIT 1
                   ) first
             WHERE j.id = s.job_id AND s.job_id < b.next_id AND j.entity_key IS NOT NULL AND j.status <> 'discarded'
-              AND (first.destination, first.entity_key) = (j.destination, j.entity_key) AND first.id < j.id + b.shift
+              AND (first.destination, first.entity_key) = (j.destination, j.entity_key) AND first.id < s.new_id
             LIMIT 1
            ) behind ON true
 ),

@@ -23,7 +23,11 @@ held AS MATERIALIZED (
       LEFT JOIN LATERAL (SELECT j.id FROM outbox.job j WHERE j.id = f.job_id FOR UPDATE SKIP LOCKED) locked ON true
      WHERE f.is_unrouted
        AND (locked.id IS NULL
-            OR EXISTS (SELECT FROM outbox.backfill b WHERE b.ended_at IS NULL AND (f.job_id > b.cut_id) IS NOT TRUE))
+            OR EXISTS (SELECT
+                         FROM outbox.backfill b
+                        WHERE b.ended_at IS NULL
+                          AND (f.job_id > CASE WHEN b.phase IN ('copy', 'move') THEN b.last_id ELSE b.cut_id END)
+                              IS NOT TRUE))
 ),
 resolved AS MATERIALIZED (
     SELECT ARRAY(SELECT f.job_id

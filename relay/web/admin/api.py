@@ -207,7 +207,7 @@ class Api:
         if ("ids" in body.fields) == bool(destination):
             raise HTTPException(400, "expected either ids or a destination")
         # If they were ignored, jobs outside of them would be changed.
-        if filters := sorted(name for name in ("topic", "entity", "since", "until") if body.fields.get(name)):
+        if filters := sorted(name for name in ("topic", "entity", "since", "until", "limit") if body.fields.get(name)):
             raise HTTPException(
                 400, f"{', '.join(filters)}: not a field of this route; list the jobs, and pass their ids"
             )
