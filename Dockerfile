@@ -12,6 +12,7 @@ RUN python -m venv --without-pip /opt/relay \
  && pip install --require-hashes --only-binary :all: -r backend.txt
 COPY pyproject.toml README.md LICENSE ./
 COPY schema schema
+COPY producers/python/outbox_producer producers/python/outbox_producer
 COPY relay relay
 RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
  && pip --python /opt/relay install --no-deps --no-index dist/*.whl \

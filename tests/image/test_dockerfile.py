@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 from tests.image.store import ROOT
@@ -26,6 +27,14 @@ def test_every_package_is_installed_by_its_hash() -> None:
     installs = re.findall(r"pip (?:--python \S+ )?install (.*)", DOCKERFILE)
     assert len(installs) == 3
     assert [each for each in installs if "--require-hashes" not in each and "--no-index" not in each] == []
+
+
+def test_every_source_that_the_wheel_includes_is_copied() -> None:
+    wheel = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]
+    copied = set(re.findall(r"^COPY (\S+) \1$", DOCKERFILE, re.MULTILINE))
+    sent = set(re.findall(r"^!(.*)$", (ROOT / ".dockerignore").read_text(), re.MULTILINE))
+    for source in (*wheel["packages"], *wheel["force-include"]):
+        assert any(Path(source).is_relative_to(folder) for folder in copied & sent), source
 
 
 def test_the_user_is_a_number_other_than_roots() -> None:
