@@ -19,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
+.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog surfaces browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -113,6 +113,10 @@ receivers: $(READY) ## run the receivers in docs/receivers in every language, an
 
 catalog: $(READY) ## write schema/catalog.txt from the migrations
 	@$(BIN)/python -m tests.schema.snapshot
+
+surfaces: RELEASE = $(shell git rev-parse --short=7 HEAD)
+surfaces: $(READY) ## record what programs can depend on as tests/releases/RELEASE.txt; RELEASE= is the commit by default
+	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.releases.surfaces $(RELEASE)
 
 browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
 	@$(BIN)/pytest tests/browser/stories.py tests/browser/proxied.py

@@ -18,14 +18,21 @@ _CONTEXT.set_forkserver_preload(["relay.cli.main", __name__])
 async def run_relay(arguments: Sequence[str], environment: Mapping[str, str], folder: Path) -> tuple[int, str, str]:
     """Runs a command with exactly these environment variables; returns its exit code, stdout and stderr."""
     readers, writers = zip(_CONTEXT.Pipe(duplex=False), _CONTEXT.Pipe(duplex=False), strict=True)
-    process = _CONTEXT.Process(target=_become, args=(arguments, dict(environment), folder, *writers))
-    process.start()
-    for writer in writers:
-        writer.close()
+    process = start_relay(arguments, environment, folder, *writers)
     out, err = await asyncio.gather(*(asyncio.to_thread(_read, reader) for reader in readers))
     await asyncio.to_thread(process.join)
     assert process.exitcode is not None
     return process.exitcode, out, err
+
+
+def start_relay(
+    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, out: Connection, err: Connection
+) -> multiprocessing.Process:
+    """Starts a command that writes to `out` and `err`, and closes both in this process."""
+    with out, err:
+        process = _CONTEXT.Process(target=_become, args=(arguments, dict(environment), folder, out, err))
+        process.start()
+    return process
 
 
 def _read(reader: Connection) -> str:

@@ -1,0 +1,69 @@
+"""Turns a JSON value, or a JSON schema, into one entry for each of its keys."""
+
+import functools
+import operator
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+# Programs compare the values of these keys with fixed words.
+_WORDS = frozenset({"breaker", "error_class", "level", "status", "subject", "type", "verb", "was"})
+_TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "array", dict: "object"}
+
+
+def of_value(value: object, path: str = "") -> Iterator[str]:
+    """Yields `a.b[].c: number` for each key of a value; only the path for null."""
+    if path:
+        yield path if value is None else f"{path}: {_TYPES[type(value)]}"
+    match value:
+        case dict():
+            for key, item in value.items():
+                yield from of_value(item, _below(path, key))
+        case list():
+            for item in value:
+                yield from of_value(item, f"{path}[]")
+        case str() if path.rpartition(".")[2] in _WORDS:
+            yield f"{path}: string: {value}"
+
+
+def of_schema(schema: Mapping[str, Any], root: Mapping[str, Any], path: str = "") -> Iterator[str]:
+    """Yields each key that a schema allows, with its types, its choices and its default. `*` stands for any name."""
+    if "$ref" in schema:
+        yield from of_schema(resolved(schema, root), root, path)
+    for option in (*schema.get("anyOf", ()), *schema.get("oneOf", ()), *schema.get("allOf", ())):
+        yield from of_schema(option, root, path)
+    if path:
+        yield from _facts(schema, path)
+    for key, item in schema.get("properties", {}).items():
+        yield from of_schema(item, root, _below(path, key))
+    for item in (schema.get("additionalProperties"), *schema.get("patternProperties", {}).values()):
+        if isinstance(item, dict):
+            yield from of_schema(item, root, _below(path, "*"))
+    if "items" in schema:
+        yield from of_schema(schema["items"], root, f"{path}[]")
+
+
+def resolved(node: Mapping[str, Any], root: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Returns the part of `root` that `node` refers to, or `node` if it is no reference."""
+    return functools.reduce(operator.getitem, node["$ref"].split("/")[1:], root) if "$ref" in node else node
+
+
+def _facts(schema: Mapping[str, Any], path: str) -> Iterator[str]:
+    yield path
+    kinds = schema.get("type", [])
+    for kind in [kinds] if isinstance(kinds, str) else kinds:
+        # The settings describe some of their types in words, which may change.
+        if kind in {*_TYPES.values(), "integer", "null"}:
+            yield f"{path}: {'number' if kind == 'integer' else kind}"
+    for choice in schema.get("enum", ()):
+        yield f"{path}: choice {choice}"
+    match schema.get("default"):
+        case bool(default):
+            yield f"{path}: default {str(default).lower()}"
+        case int(default) | float(default):
+            yield f"{path}: default {default:.15g}"
+        case str(default) if default:
+            yield f"{path}: default {default}"
+
+
+def _below(path: str, key: str) -> str:
+    return f"{path}.{key}" if path else key
