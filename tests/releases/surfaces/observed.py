@@ -38,6 +38,8 @@ async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[st
         outbox.configure()
         installation.environment |= {"OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint, "OTEL_METRICS_EXPORTER": "none"}
         try:
+            code, _, error = await outbox.relay("migrate")
+            assert code == 0, error
             found = await commands.run(outbox, commands.BEFORE_SYNC)
             await outbox.fill()
             replica = await installation.start()
