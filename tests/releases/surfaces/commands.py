@@ -55,6 +55,7 @@ LAST = (
     "replay show 1 --json",
     "backfill archive --from billing --since 1h --json",
     "sync --retire search --json",
+    "advance-ids --json",
     "operations --json",
 )
 
