@@ -230,7 +230,7 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --python-vers
 requirements: $(UV) ## renew every requirements*.txt; UPGRADE=1 takes the newest versions
 	$(COMPILE) $(if $(UPGRADE),--upgrade) pyproject.toml --all-extras --group dev -o requirements-dev.txt
 	$(COMPILE) pyproject.toml --extra demo --group build -c requirements-dev.txt -o requirements-demo.txt
-	$(COMPILE) pyproject.toml --extra ed25519 --extra otlp -c requirements-dev.txt -o requirements.txt
+	$(COMPILE) pyproject.toml --extra ed25519 -c requirements-dev.txt -o requirements.txt
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o tests/bench/peers/requirements.txt
 

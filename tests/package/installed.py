@@ -83,6 +83,11 @@ def test_the_module_runs_as_the_command(installed: Installed) -> None:
     assert installed.run("python", "-m", "relay", "--version") == f"relay, version {__version__}\n"
 
 
+def test_a_plain_installation_can_export_traces(installed: Installed) -> None:
+    code = "from relay.telemetry import otlp; print(type(otlp.span_exporter('http/protobuf')).__name__)"
+    assert installed.run("python", "-c", code) == "OTLPSpanExporter\n"
+
+
 def test_the_demo_keeps_the_promise(installed: Installed) -> None:
     output = installed.run("relay", "demo", "--seconds", "5", "--json")
     summary = json.loads(output.splitlines()[-1])

@@ -99,6 +99,12 @@ def test_the_requirements_files_pin_the_same_versions() -> None:
     assert {name: found for name, found in versions.items() if len(found) > 1} == {}
 
 
+def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Built) -> None:
+    [exporter] = [each for each in metadata(built).get_all("Requires-Dist", []) if "otlp-proto-http" in each]
+    assert "extra" not in exporter
+    assert "otlp" in metadata(built).get_all("Provides-Extra", [])
+
+
 def test_the_installation_page_has_every_dependency(built: Built) -> None:
     page = (ROOT / "docs/installing.md").read_text()
     dependencies = [each for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each]

@@ -1,7 +1,6 @@
 """Without an exporter, tracing costs nothing."""
 
 import random
-import subprocess
 import sys
 from collections.abc import Iterator
 from unittest.mock import patch
@@ -17,6 +16,7 @@ from relay.model.destination import Destination
 from relay.pipeline.deliver import Deliverer
 from relay.telemetry import otlp
 from relay.telemetry.traces import Traces
+from tests.service.replica import Installation
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 SHOP = Destination("shop", "https://shop.example/")
@@ -89,9 +89,15 @@ async def test_without_tracing_the_producers_context_is_passed_on() -> None:
     assert (sent["traceparent"], sent["tracestate"]) == (TRACEPARENT, "congo=t61rcWkgMzE")
 
 
-def test_without_tracing_the_sdk_is_not_imported() -> None:
-    code = "import sys, relay.runtime.run; assert 'opentelemetry.sdk.trace' not in sys.modules, sorted(sys.modules)"
-    subprocess.run([sys.executable, "-c", code], check=True)
+async def test_a_replica_without_an_endpoint_imports_neither_the_sdk_nor_an_exporter(untraced: Installation) -> None:
+    untraced.environment["PYTHONPROFILEIMPORTTIME"] = "1"
+    untraced.configure({"shop": {"url": "http://127.0.0.1:9/"}})
+    replica = await untraced.start()
+    assert await replica.stop() == 0
+    imported = {line.rpartition("|")[2].strip().partition(".")[0] for line in replica.stray}
+    replica.stray.clear()
+    assert "psycopg" in imported
+    assert not imported & {"opentelemetry", "google", "requests", "urllib3", "grpc"}
 
 
 @pytest.mark.parametrize(
