@@ -93,7 +93,7 @@ async def run(context: click.Context) -> None:
 
     settings = load_settings(context)
     configure_logging(settings.log.level, settings.log.format)
-    await run_replica(settings)
+    await run_replica(settings, fail=fail)
 
 
 @main.command()

@@ -17,7 +17,7 @@ _CREDENTIALS = {"authorization", "cookie"}
 # A lease must outlast the longest attempt and its settle; a drain must be long enough for one attempt and its settle.
 LEASE_MARGIN_S = 5
 SETTLE_MARGIN_S = 5
-# After the drain, writing the last outcomes may take 8 s (relay/runtime/shutdown.py), and closing the pool 2 s.
+# After the drain, the last outcomes get 5 s or more, and closing 5 s (relay/runtime/shutdown.py).
 STOP_MARGIN_S = 10
 
 

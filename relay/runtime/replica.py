@@ -59,7 +59,7 @@ class Replica:
         traces: "Traces | None",
     ) -> None:
         replica, rng = settings.replica, random.Random()
-        self._drain_s, self._listens = replica.drain_s, replica.notify
+        self._drain_s, self._grace_s, self._listens = replica.drain_s, replica.termination_grace_s, replica.notify
         self._database, self._traces = database, traces
         self._group = asyncio.TaskGroup()
         self._stop_requested = asyncio.Event()
@@ -154,14 +154,19 @@ class Replica:
         async with self._group as group:
             runs = {name: loop.run for name, loop in self.loops.items() if name != "beat"} | {"claim": self._claim}
             tasks = {name: group.create_task(run(), name=name) for name, run in runs.items()}
-            listening = group.create_task(self._listener.run(), name="listen") if self._listens else None
+            if self._listens:
+                tasks["listen"] = group.create_task(self._listener.run(), name="listen")
             self.started = True
             await self._stop_requested.wait()
-            if listening is not None:
-                listening.cancel()
-            await stop(self.loops, tasks, dispatcher=self._dispatcher, settler=self._settler, drain_s=self._drain_s)
-            with contextlib.suppress(*ERRORS):
-                await asyncio.wait_for(self.sampler.step(), 1.0)  # writes the last attempts to outbox.traffic
+            await stop(
+                self.loops,
+                tasks,
+                dispatcher=self._dispatcher,
+                settler=self._settler,
+                sample=self.sampler.step,
+                drain_s=self._drain_s,
+                grace_s=self._grace_s,
+            )
 
     def stop(self) -> None:
         """Ends `run`: no more jobs start, and those in flight may finish. A second call cuts them off."""

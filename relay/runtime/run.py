@@ -6,27 +6,27 @@ import logging
 import random
 import secrets
 import signal
-import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from collections.abc import Set as AbstractSet
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, NoReturn, TypeVar
 
 from relay import __version__
 from relay.config import Settings
 from relay.config.changes import Configuration
 from relay.database.clock import Clock
-from relay.database.faults import UNAVAILABLE
+from relay.database.faults import ERRORS, UNAVAILABLE, explained, raise_if_cancelled
 from relay.database.migrate import compare
 from relay.database.pool import Database
 from relay.database.problems import refuse_problems
-from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
 from relay.http.sender import Sender
 from relay.model.destination import Destination
 from relay.operator.registry import Destinations
 from relay.runtime.loop import Loop
 from relay.runtime.reload import Reloader
 from relay.runtime.replica import Replica
+from relay.runtime.watchdog import Watchdog
 from relay.telemetry import event, otlp, prometheus
 from relay.telemetry.series import Series
 
@@ -41,14 +41,20 @@ _LONGEST_PAUSE_S = 2.0
 _NAME_BYTES = 50
 
 
-async def run(settings: Settings) -> None:
+async def run(settings: Settings, *, fail: Callable[[RelayError], NoReturn]) -> None:
     """Runs a replica until SIGTERM or SIGINT; a second signal cuts off open requests. SIGHUP reloads the configuration.
 
-    Raises ConfigError, SchemaError or DatabaseUnavailableError if it cannot start.
+    If it cannot start, `fail` gets the reason and raises SystemExit. It is called here, so that the watchdog knows the
+    exit code.
     """
-    # A signal during the start exits from the event loop, so that the contexts below are closed in order.
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, sys.exit, 0)
+    with Watchdog(settings.replica.termination_grace_s) as watchdog:
+        try:
+            await _run(settings, watchdog)
+        except (RelayError, *ERRORS) as error:
+            fail(explained(error))
+
+
+async def _run(settings: Settings, watchdog: Watchdog) -> None:
     destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
     locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
     name = f"relay {locked_by[-_NAME_BYTES:]}"
@@ -63,7 +69,10 @@ async def run(settings: Settings) -> None:
         sender=sender,
         traces=traces,
     )
-    async with _observed(replica, settings, locked_by):
+    # Health and metrics are available even while the replica waits for the database or stops.
+    series = Series(replica.sources(), settings.web.metrics_destinations)
+    metrics = otlp.metrics(series, locked_by)
+    async with _served(replica, series, settings, locked_by) if settings.web.port else contextlib.nullcontext():
         comparison = await _retried(lambda: compare(settings.database.current_dsn()))
         if not comparison.usable:
             raise SchemaError(comparison.sentence)
@@ -74,7 +83,7 @@ async def run(settings: Settings) -> None:
             for skipped_name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=skipped_name, why=why)
             await _retried(lambda: _check_registry(database, destinations, skipped.keys()))
-            _stop_on_signals(replica)
+            watchdog.forward_to(lambda number: _stop(replica, number))
             reload_on_change(replica, sender, database, Configuration(settings, destinations))
             event(
                 logging.INFO,
@@ -86,8 +95,8 @@ async def run(settings: Settings) -> None:
                 traces=traces is not None,
             )
             await replica.run()
-            if traces is not None:
-                await traces.close()
+            # Before the connections are closed, which takes seconds if the database is silent.
+            await asyncio.gather(*(each.close() for each in (traces, metrics) if each is not None))
     event(logging.INFO, "replica_stopped", replica=locked_by)
 
 
@@ -99,6 +108,7 @@ async def _retried(call: Callable[[], Awaitable[T]]) -> T:
         try:
             return await call()
         except (DatabaseUnavailableError, *UNAVAILABLE) as error:
+            raise_if_cancelled()
             left_s = give_up_s - time.monotonic()
             if left_s <= 0:
                 raise
@@ -135,38 +145,13 @@ def _database(
 
 
 @contextlib.asynccontextmanager
-async def _observed(replica: Replica, settings: Settings, locked_by: str) -> AsyncIterator[None]:
-    """Serves health and exports metrics, even while the replica waits for the database or stops."""
-    exporter, port = otlp.metrics(), settings.web.port
-    if exporter is None and not port:
-        yield
-        return
-    series = Series(replica.sources(), settings.web.metrics_destinations)
-    metrics = None
-    if exporter is not None:
-        # Imported here, since the SDK takes memory that a replica without an exporter can save.
-        from relay.telemetry.metrics import Metrics  # noqa: PLC0415
-
-        metrics = Metrics(series, exporter, replica=locked_by)
-    try:
-        server = _served(replica, lambda: prometheus.text(series), settings, locked_by)
-        async with server if port else contextlib.nullcontext():
-            yield
-    finally:
-        if metrics is not None:
-            await metrics.close()
-
-
-@contextlib.asynccontextmanager
-async def _served(
-    replica: Replica, text: Callable[[], bytes], settings: Settings, locked_by: str
-) -> AsyncIterator[None]:
+async def _served(replica: Replica, series: Series, settings: Settings, locked_by: str) -> AsyncIterator[None]:
     from relay.web import health, metrics, server  # noqa: PLC0415
 
     database, web = settings.database, settings.web
     # A step may run a few statements, but at most one of them takes as long as a statement may.
     stall_s = 2 * database.statement_timeout_s + database.connect_timeout_s
-    routes = [*health.routes(health.Health(replica, stall_s=stall_s)), *metrics.routes(text)]
+    routes = [*health.routes(health.Health(replica, stall_s=stall_s)), *metrics.routes(lambda: prometheus.text(series))]
     async with (
         _dashboard(replica, settings, locked_by) as pages,
         server.serve([*routes, *pages], host=web.host, port=web.port),
@@ -243,10 +228,6 @@ async def _check_registry(database: Database, destinations: Sequence[Destination
         event(logging.WARNING, "destination_not_configured", destination=name, advice=advice)
 
 
-def _stop_on_signals(replica: Replica) -> None:
-    def stop(number: signal.Signals) -> None:
-        event(logging.INFO, "stopping", signal=number.name, at_once=replica.stopping)
-        replica.stop()
-
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop, number)
+def _stop(replica: Replica, number: signal.Signals) -> None:
+    event(logging.INFO, "stopping", signal=number.name, at_once=replica.stopping)
+    replica.stop()

@@ -10,6 +10,7 @@ import functools
 import logging
 import os
 import threading
+import time
 from collections.abc import Callable, Iterator
 from enum import Enum
 from importlib import import_module
@@ -20,10 +21,11 @@ from relay.errors import ConfigError
 from relay.telemetry.log import event, without_credentials
 
 if TYPE_CHECKING:
-    from opentelemetry.sdk.metrics.export import MetricExporter
     from opentelemetry.sdk.resources import Resource
     from opentelemetry.sdk.trace.export import SpanExporter
 
+    from relay.telemetry.metrics import Metrics
+    from relay.telemetry.series import Series
     from relay.telemetry.traces import Traces
 
 Signal = Literal["traces", "metrics"]
@@ -50,8 +52,8 @@ def traces(replica: str, *, continued: bool = False) -> "Traces | None":
         return Traces(span_exporter(protocol), replica=replica, continued=continued)
 
 
-def metrics() -> "MetricExporter | None":
-    """Returns the exporter for metrics, or None if no variable requests one. Prometheus can scrape them in any case.
+def metrics(series: "Series", replica: str) -> "Metrics | None":
+    """Starts the export of metrics, or returns None if no variable requests one. Prometheus can scrape them in any case.
 
     Raises ConfigError for an unsupported exporter or protocol, and for invalid values.
     """
@@ -59,10 +61,12 @@ def metrics() -> "MetricExporter | None":
     if protocol is None:
         return None
     with valid_variables():
+        from relay.telemetry.metrics import Metrics  # noqa: PLC0415
+
         module, reason = _exporters(protocol, "metric_exporter")
-        exporter: MetricExporter = module.OTLPMetricExporter()
+        exporter = module.OTLPMetricExporter()
         _report_changes(exporter, "metrics", reason)
-        return exporter
+        return Metrics(series, exporter, replica=replica)
 
 
 def span_exporter(protocol: str) -> "SpanExporter":
@@ -95,10 +99,12 @@ def resource(replica: str) -> "Resource":
 
 async def close(shutdown: Callable[[], object]) -> None:
     """Runs an SDK provider's `shutdown`, which exports the remaining data, for 2 s at most."""
-    # A daemon thread, since the event loop would wait for its own threads however long they take.
+    # Not the event loop's own threads: it would wait for them however long they take, and look-ups may occupy all.
     closing = threading.Thread(target=shutdown, daemon=True)
     closing.start()
-    await asyncio.to_thread(closing.join, _CLOSE_S)
+    deadline_s = time.monotonic() + _CLOSE_S
+    while closing.is_alive() and time.monotonic() < deadline_s:
+        await asyncio.sleep(0.01)
 
 
 def _protocol(signal: Signal, supported: tuple[str, ...]) -> str | None:

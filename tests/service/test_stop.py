@@ -1,9 +1,12 @@
 """How a replica stops after one signal, after two, and while a receiver or the database does not answer."""
 
 import asyncio
+import contextlib
+import os
+import platform
 import signal
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -13,8 +16,9 @@ from tests.conftest import Connection
 from tests.faults.proxy import Proxy
 from tests.harness.postgres import Postgres
 from tests.receiver import Arrival, Receiver
-from tests.service.replica import Installation, Replica
-from tests.service.table import counts, rows, until
+from tests.service.replica import PATIENCE_S, Installation, Replica
+from tests.service.table import counts, rows
+from tests.traces.collector import Collector
 
 SLOTS = 8
 # For a sitecustomize.py: sends a signal after all of the relay's own code has ended.
@@ -113,20 +117,96 @@ async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, ans
     assert (await counts(connection))["done"] == SLOTS
 
 
-async def test_a_silent_database_delays_a_stop_within_the_grace_period(
-    installation: Installation, receiver: Receiver, postgres: Postgres, connection: Connection
+class Frozen(Proxy):
+    """Once it is silenced, it does not answer on new connections either, such as those that cancel a statement."""
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self.silenced:
+            self._ends.append(writer)
+        else:
+            await super()._connected(reader, writer)
+
+
+async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_within_the_grace_period(
+    installation: Installation, receiver: Receiver, postgres: Postgres, database: str, connection: Connection
 ) -> None:
     # The least grace period for this drain.
-    grace = {"drain_s": 7, "termination_grace_s": 17}
-    async with Proxy(postgres.port) as proxy:
-        installation.dsn = installation.dsn.replace(f":{postgres.port}/", f":{proxy.port}/")
+    grace = {"drain_s": 6.1, "termination_grace_s": 16.1}
+    async with Frozen(postgres.port) as proxy, Collector() as collector:
+
+        async def silence(_arrival: Arrival) -> web.StreamResponse:
+            proxy.silence()
+            return web.Response(status=204)
+
+        receiver.answer = silence
+        # The spans wait for the stop.
+        installation.environment |= {
+            "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.endpoint}/v1/traces",
+            "OTEL_BSP_SCHEDULE_DELAY": "3600000",
+        }
+        installation.dsn = database.replace(f":{postgres.port}/", f":{proxy.port}/")
         installation.configure({"shop": {"url": receiver.url()}}, replica=grace, defaults={"deadline_s": 1})
         replica = await installation.start()
-        await until(connection, "SELECT pg_sequence_last_value('outbox.idle') > 0")
-        proxy.silence()
+        await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+        await receiver.wait_for(1)
         since_s = time.monotonic()
         assert await replica.stop() == 0
-    assert time.monotonic() - since_s < grace["termination_grace_s"]
+        assert time.monotonic() - since_s < grace["termination_grace_s"]
+    assert collector.named("deliver shop")
+    # The fixture takes this event for a bug.
+    replica.events.remove(await replica.event("outcomes_not_written"))
+
+
+@pytest.fixture
+def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[], Awaitable[None]]]:
+    """Makes the replicas' look-ups of a name without a dot hang. Yields a function that waits until one does.
+
+    glibc reads the file HOSTALIASES before it asks a name server, and this one is a pipe to which nothing is written.
+    """
+    if platform.libc_ver()[0] != "glibc":
+        pytest.skip("only glibc reads HOSTALIASES")
+    pipe, ends = tmp_path / "aliases", []
+    os.mkfifo(pipe)
+    installation.environment["HOSTALIASES"] = str(pipe)
+
+    async def wait() -> None:
+        async with asyncio.timeout(PATIENCE_S):
+            while not ends:
+                with contextlib.suppress(OSError):  # the pipe has no reader yet
+                    ends.append(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
+                await asyncio.sleep(0.01)
+
+    yield wait
+    for replica in installation.replicas:
+        replica.process.kill()
+        replica.process.wait()
+    for end in ends:
+        os.close(end)
+
+
+@pytest.mark.parametrize(
+    "groups",
+    [{"database": {"dsn": "postgresql://relay@hanging/app"}}, {"web": {"host": "hanging", "port": 8080}}],
+    ids=["in a thread", "in the event loop"],
+)
+async def test_a_hanging_look_up_does_not_keep_a_starting_replica_from_ending(
+    installation: Installation, receiver: Receiver, looked_up: Callable[[], Awaitable[None]], groups: dict[str, dict]
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, **groups)
+    replica = await installation.spawn()
+    await looked_up()
+    assert await replica.stop() == 0
+
+
+async def test_a_hanging_look_up_does_not_keep_a_stopped_replica_from_ending(
+    installation: Installation, receiver: Receiver, looked_up: Callable[[], Awaitable[None]]
+) -> None:
+    installation.environment["RELAY_DATABASE_LISTEN_DSN"] = "postgresql://relay@hanging/app"
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await looked_up()
+    assert await replica.stop() == 0
+    assert replica.logged("replica_stopped")
 
 
 @pytest.mark.parametrize("modules", ["", _WITHOUT_UVLOOP], ids=["uvloop", "asyncio"])
