@@ -2,12 +2,16 @@
 
 import asyncio
 import json
+import logging
 import re
+import socket
 import time
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from aiohttp import web
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.database.fleet import Fleet
@@ -16,15 +20,19 @@ from relay.database.store import Store
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.operator.registry import Destinations
+from relay.rules.classify import DETAIL_CHARACTERS
 from relay.rules.request import headers
 from relay.rules.signing import secret_bytes
 from tests.conftest import Connection
 from tests.docs.pages import ROOT, blocks, snippet, text
-from tests.receiver import Receiver, status
+from tests.receiver import Arrival, Receiver, status
 from tests.service.replica import SECRET
 from tests.store.jobs import Jobs, claim, dead, webhook
 
 PAGE = "docs/events.md"
+URL_SECRET = "the-secret-part"
+
+Translate = Callable[..., Awaitable[Any]]
 
 
 def schemas() -> dict[str, dict[str, object]]:
@@ -37,7 +45,7 @@ def schemas() -> dict[str, dict[str, object]]:
 
 TEXT = "relay.destination.recovered billing why: it works"
 TRANSLATED: dict[str, object] = {
-    "slack": {"text": TEXT},
+    "slack": {"text": TEXT, "mrkdwn": False, "unfurl_links": False, "unfurl_media": False},
     "teams": {
         "type": "message",
         "attachments": [
@@ -46,7 +54,7 @@ TRANSLATED: dict[str, object] = {
                 "content": {
                     "type": "AdaptiveCard",
                     "version": "1.4",
-                    "body": [{"type": "TextBlock", "text": TEXT, "wrap": True}],
+                    "body": [{"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": TEXT}]}],
                 },
             }
         ],
@@ -55,7 +63,12 @@ TRANSLATED: dict[str, object] = {
         "routing_key": "key",
         "event_action": "resolve",
         "dedup_key": "relay.destination.failing billing",
-        "payload": {"summary": TEXT, "source": "outbox-relay", "severity": "error"},
+        "payload": {
+            "summary": TEXT,
+            "source": "outbox-relay",
+            "severity": "error",
+            "custom_details": {"why": "it works", "count": 0},
+        },
     },
 }
 
@@ -99,29 +112,81 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         assert payload["data"].keys() == set(schema.get("properties", {}))  # type: ignore[call-overload]
 
 
-async def test_the_receiver_translates_events_for_other_services(
-    receiver: Receiver, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name, value in {"WEBHOOK_SECRET": SECRET, "TARGET_URL": receiver.url(), "PAGERDUTY_KEY": "key"}.items():
+@pytest.fixture
+def translate(receiver: Receiver, monkeypatch: pytest.MonkeyPatch) -> Iterator[Translate]:
+    """Sends a signed event to the page's program, which forwards it to `receiver`. Returns the program's response."""
+    target = f"{receiver.url()}?key={URL_SECRET}"
+    for name, value in {"WEBHOOK_SECRET": SECRET, "TARGET_URL": target, "PAGERDUTY_KEY": "key"}.items():
         monkeypatch.setenv(name, value)
     monkeypatch.syspath_prepend(str(ROOT / "receivers/python"))
     program: dict[str, Any] = {"__name__": "translate"}
     exec(snippet(PAGE, "translate"), program)  # noqa: S102
     client = program["app"].test_client()
-    event: dict[str, Any] = {
-        "type": "relay.destination.recovered",
-        "destination": "billing",
-        "data": {"why": "it works", "count": 0},
-    }
-    job = Job(
-        id=1, destination="ops", topic=event["type"], entity_key="billing", idempotency_key="key",
-        content_type="application/json", body=json.dumps(event).encode(), headers={}, attempts=1, claims=1,
-    )  # fmt: skip
-    destination = Destination("ops", "http://ops.example/", secrets=(secret_bytes(SECRET),))
-    signed = dict(headers(job, destination, int(time.time())))
-    for service, expected in TRANSLATED.items():
-        answer = await asyncio.to_thread(client.post, f"/{service}", data=job.body, headers=signed)
-        assert answer.status_code == 204
-        assert json.loads(receiver.arrivals[-1].body) == expected
-    receiver.answer = status(500)
-    assert (await asyncio.to_thread(client.post, "/slack", data=job.body, headers=signed)).status_code == 500
+
+    async def send(service: str, data: dict[str, object], topic: str = "relay.job.dead") -> Any:
+        body = json.dumps({"type": topic, "destination": "billing", "data": data}).encode()
+        job = Job(1, "ops", topic, "billing", "key", "application/json", body, {}, 1, 1)
+        destination = Destination("ops", "http://ops.example/", secrets=(secret_bytes(SECRET),))
+        signed = dict(headers(job, destination, int(time.time())))
+        return await asyncio.to_thread(client.post, f"/{service}", data=body, headers=signed)
+
+    yield send
+    logging.getLogger("httpx").setLevel(logging.NOTSET)
+
+
+@pytest.mark.parametrize("service", TRANSLATED)
+async def test_the_receiver_translates_events_for_other_services(
+    translate: Translate, receiver: Receiver, service: str
+) -> None:
+    answer = await translate(service, {"why": "it works", "count": 0}, "relay.destination.recovered")
+    assert answer.status_code == 204
+    assert json.loads(receiver.arrivals[-1].body) == TRANSLATED[service]
+
+
+async def test_a_receivers_text_mentions_nobody_in_slack(translate: Translate, receiver: Receiver) -> None:
+    await translate("slack", {"why": "Retry-After '<!channel> &lt; <https://a.example|b>'"})
+    escaped = "Retry-After '&lt;!channel&gt; &amp;lt; &lt;https://a.example|b&gt;'"
+    assert json.loads(receiver.arrivals[-1].body)["text"] == f"relay.job.dead billing why: {escaped}"
+
+
+@pytest.mark.parametrize("service", TRANSLATED)
+@pytest.mark.parametrize("length", [DETAIL_CHARACTERS, 3000])
+async def test_the_reason_is_never_cut_off(translate: Translate, receiver: Receiver, service: str, length: int) -> None:
+    why = "w" * length
+    await translate(service, {"count": 500, "job_ids": [2**62 + n for n in range(100)], "why": why})
+    sent = receiver.arrivals[-1].body.decode()
+    assert why in sent
+    if service == "pagerduty":
+        summary = json.loads(sent)["payload"]["summary"]
+        assert why[:DETAIL_CHARACTERS] in summary
+        assert len(summary) <= 1024
+
+
+async def test_a_rate_limit_of_the_service_is_passed_on(translate: Translate, receiver: Receiver) -> None:
+    async def limited(_arrival: Arrival) -> web.StreamResponse:
+        return web.Response(status=429, headers={"Retry-After": "7"})
+
+    receiver.answer = limited
+    answer = await translate("slack", {})
+    assert (answer.status_code, answer.headers["Retry-After"]) == (503, "7")
+
+
+@pytest.mark.parametrize("outcome", [204, 302, 410, 429, "unreachable"])
+async def test_the_secret_url_is_never_logged_or_returned(
+    translate: Translate,
+    receiver: Receiver,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+    outcome: int | str,
+) -> None:
+    caplog.set_level(logging.DEBUG)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        if outcome == "unreachable":
+            monkeypatch.setenv("TARGET_URL", f"http://127.0.0.1:{closed.getsockname()[1]}/{URL_SECRET}")
+        else:
+            receiver.answer = status(outcome)
+        answer = await translate("slack", {})
+    assert answer.status_code == (204 if outcome == 204 else 503)
+    assert URL_SECRET not in caplog.text + answer.text
+    assert ("slack did not take the event" in caplog.text) == (outcome != 204)
