@@ -15,31 +15,27 @@ from opentelemetry.sdk.metrics.export import (
     MetricExporter,
     MetricsData,
     PeriodicExportingMetricReader,
+    ScopeMetrics,
 )
 
 from relay import __version__
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
-from relay.telemetry.otlp import close, resource, valid_variables
+from relay.telemetry.otlp import close, resource
 from relay.telemetry.series import Series
 from relay.telemetry.tally import Buckets
 
+_SCOPE = "relay"
+
 
 class Metrics:
-    """The metrics of one replica, which `exporter` sends every OTEL_METRIC_EXPORT_INTERVAL from its own thread.
-
-    Raises ConfigError for invalid OTEL_* variables.
-    """
+    """The metrics of one replica, which `exporter` sends every OTEL_METRIC_EXPORT_INTERVAL from its own thread."""
 
     def __init__(self, series: Series, exporter: MetricExporter, *, replica: str) -> None:
         began_ns = time.time_ns()
-
-        def distributions() -> list[Metric]:
-            return [_metric(each, series, began_ns) for each in DISTRIBUTIONS]
-
-        with valid_variables():
-            reader = _Reader(distributions, exporter)
-            self._provider = MeterProvider([reader], resource(replica), shutdown_on_exit=False)
-        meter = self._provider.get_meter("relay", __version__)
+        _add_to_exports(exporter, lambda: [_metric(each, series, began_ns) for each in DISTRIBUTIONS])
+        reader = PeriodicExportingMetricReader(exporter)
+        self._provider = MeterProvider([reader], resource(replica), shutdown_on_exit=False)
+        meter = self._provider.get_meter(_SCOPE, __version__)
         for each in INSTRUMENTS:
             _create(meter, each, series)
 
@@ -76,21 +72,21 @@ def _point(labels: dict[str, str], buckets: Buckets, began_ns: int, now_ns: int)
     )
 
 
+def _add_to_exports(exporter: Any, histograms: Callable[[], list[Metric]]) -> None:
+    """Makes `exporter` send the histograms too. The SDK's own take 6 µs for each value, and each delivery has two."""
+    export = exporter.export
+
+    def with_histograms(metrics_data: MetricsData, *arguments: object, **options: object) -> object:
+        return export(_with(metrics_data, histograms()), *arguments, **options)
+
+    exporter.export = with_histograms
+
+
 def _with(data: MetricsData, metrics: list[Metric]) -> MetricsData:
-    """Returns `data`, which is from a single meter, with `metrics` added.
+    """Returns `data` with `metrics` added to the relay's scope. The SDK may have added scopes of its own."""
 
-    The histograms are added here, since the SDK's own take 6 µs for each value, and each delivery has two.
-    """
-    [from_resource] = data.resource_metrics
-    [scope] = from_resource.scope_metrics
-    scope = replace(scope, metrics=[*scope.metrics, *metrics])
-    return replace(data, resource_metrics=[replace(from_resource, scope_metrics=[scope])])
+    def extended(each: ScopeMetrics) -> ScopeMetrics:
+        return replace(each, metrics=[*each.metrics, *metrics]) if each.scope.name == _SCOPE else each
 
-
-class _Reader(PeriodicExportingMetricReader):
-    def __init__(self, distributions: Callable[[], list[Metric]], exporter: MetricExporter) -> None:
-        self._distributions = distributions
-        super().__init__(exporter)
-
-    def _receive_metrics(self, metrics_data: MetricsData, timeout_millis: float = 10_000, **options: object) -> None:
-        super()._receive_metrics(_with(metrics_data, self._distributions()), timeout_millis, **options)
+    resources = [replace(each, scope_metrics=[*map(extended, each.scope_metrics)]) for each in data.resource_metrics]
+    return replace(data, resource_metrics=resources)

@@ -1,36 +1,37 @@
 """Exports traces and metrics to a collector by OTLP, as the standard OTEL_* variables specify.
 
-OpenTelemetry defines these variables, so they are read here and by its SDK, and not by `relay.config`. The SDK is
-imported only if it is needed, since it takes memory.
+OpenTelemetry defines these variables, so `relay.telemetry.variables` and the SDK read them, and not `relay.config`.
+The SDK is imported only if it is needed, since it takes memory.
 """
 
 import asyncio
 import contextlib
 import functools
 import logging
-import os
 import threading
 import time
 from collections.abc import Callable, Iterator
 from enum import Enum
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
 from relay import __version__
 from relay.errors import ConfigError
+from relay.telemetry import variables
 from relay.telemetry.log import event, without_credentials
+from relay.telemetry.variables import Signal
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.resources import Resource
-    from opentelemetry.sdk.trace.export import SpanExporter
 
     from relay.telemetry.metrics import Metrics
     from relay.telemetry.series import Series
     from relay.telemetry.traces import Traces
 
-Signal = Literal["traces", "metrics"]
-
-_EXPORTERS = "opentelemetry.exporter.otlp.proto"
+_PACKAGE = "opentelemetry.exporter.otlp.proto"
+# The module and the class, which have the same names for both protocols.
+_EXPORTERS = {"traces": ("trace_exporter", "OTLPSpanExporter"), "metrics": ("metric_exporter", "OTLPMetricExporter")}
+_COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
 # How long a stopping replica waits for a collector that does not respond. Data that is not exported by then is lost.
 _CLOSE_S = 2.0
 
@@ -40,46 +41,35 @@ def traces(replica: str, *, continued: bool = False) -> "Traces | None":
 
     `continued` makes attempts a part of the producer's trace.
 
-    Raises ConfigError for an unsupported exporter or protocol, and for invalid values.
+    Raises ConfigError if the exporter cannot be created.
     """
-    protocol = _protocol("traces", ("otlp", "none"))
-    if protocol is None:
+    variables.correct()
+    if not variables.exports("traces"):
         return None
-    with valid_variables():
+    with _as_config_error():
         # The SDK reads some variables when it is imported.
         from relay.telemetry.traces import Traces  # noqa: PLC0415
 
-        return Traces(span_exporter(protocol), replica=replica, continued=continued)
+        return Traces(_exporter("traces"), replica=replica, continued=continued)
 
 
 def metrics(series: "Series", replica: str) -> "Metrics | None":
-    """Starts the export of metrics, or returns None if no variable requests one. Prometheus can scrape them in any case.
+    """Starts the export of metrics, or returns None if no variable requests it. Prometheus can scrape them anyway.
 
-    Raises ConfigError for an unsupported exporter or protocol, and for invalid values.
+    Raises ConfigError if the exporter cannot be created.
     """
-    protocol = _protocol("metrics", ("otlp", "prometheus", "none"))
-    if protocol is None:
+    variables.correct()
+    if not variables.exports("metrics"):
         return None
-    with valid_variables():
+    with _as_config_error():
         from relay.telemetry.metrics import Metrics  # noqa: PLC0415
 
-        module, reason = _exporters(protocol, "metric_exporter")
-        exporter = module.OTLPMetricExporter()
-        _report_changes(exporter, "metrics", reason)
-        return Metrics(series, exporter, replica=replica)
-
-
-def span_exporter(protocol: str) -> "SpanExporter":
-    """Returns the exporter for a value of OTEL_EXPORTER_OTLP_PROTOCOL; raises ConfigError if it is not supported."""
-    module, reason = _exporters(protocol, "trace_exporter")
-    exporter: SpanExporter = module.OTLPSpanExporter()
-    _report_changes(exporter, "traces", reason)
-    return exporter
+        return Metrics(series, _exporter("metrics"), replica=replica)
 
 
 @contextlib.contextmanager
-def valid_variables() -> Iterator[None]:
-    """Raises ConfigError instead of OpenTelemetry's own errors about a variable that it cannot use."""
+def _as_config_error() -> Iterator[None]:
+    """Raises ConfigError instead of OpenTelemetry's own errors, such as for an endpoint that is no URL."""
     try:
         yield
     except ConfigError:
@@ -105,29 +95,6 @@ async def close(shutdown: Callable[[], object]) -> None:
     deadline_s = time.monotonic() + _CLOSE_S
     while closing.is_alive() and time.monotonic() < deadline_s:
         await asyncio.sleep(0.01)
-
-
-def _protocol(signal: Signal, supported: tuple[str, ...]) -> str | None:
-    """Returns the OTLP protocol for a signal, or None if no variable requests an export by OTLP."""
-    if _variable("OTEL_SDK_DISABLED").lower() == "true":
-        return None
-    prefix = f"OTEL_EXPORTER_OTLP_{signal.upper()}"
-    endpoint = _variable(f"{prefix}_ENDPOINT") or _variable("OTEL_EXPORTER_OTLP_ENDPOINT")
-    name = f"OTEL_{signal.upper()}_EXPORTER"
-    # The specification allows a list.
-    exporters = {each.strip() for each in (_variable(name) or ("otlp" if endpoint else "none")).split(",")}
-    if unknown := sorted(exporters - set(supported)):
-        raise ConfigError(
-            f"{name} is {unknown[0]!r}; the relay supports {', '.join(supported[:-1])} and {supported[-1]}"
-        )
-    if "otlp" not in exporters:
-        return None
-    return _variable(f"{prefix}_PROTOCOL") or _variable("OTEL_EXPORTER_OTLP_PROTOCOL") or "http/protobuf"
-
-
-def _variable(name: str) -> str:
-    """Returns an OTEL_* variable. By the specification, an empty one counts as not set."""
-    return os.environ.get(name, "").strip()
 
 
 class _Reason(logging.Filter):
@@ -158,24 +125,23 @@ def _reason(logger: str) -> _Reason:
     return reason
 
 
-def _exporters(protocol: str, name: str) -> tuple[Any, _Reason]:
-    """Returns the module `name` for a value of OTEL_EXPORTER_OTLP_PROTOCOL, and the reason why its exports fail.
-
-    Raises ConfigError if the relay does not support the protocol, or its extra is not installed.
-    """
-    extras = {"http/protobuf": "otlp", "grpc": "grpc"}
-    if protocol not in extras:
-        raise ConfigError(f"OTEL_EXPORTER_OTLP_PROTOCOL is {protocol!r}; the relay supports {' and '.join(extras)}")
-    package = f"{_EXPORTERS}.{protocol.partition('/')[0]}"
-    try:
-        import_module(package)  # installed by the extra
-        module = import_module(f"{package}.{name}")
-        # With gRPC, a base class in a module of its own logs for both signals.
-        logger = f"{package}.exporter" if protocol == "grpc" else module.__name__
-    except ImportError as error:
-        advice = f"exporting by OTLP over {protocol} needs an extra: pip install 'outbox-relay[{extras[protocol]}]'"
-        raise ConfigError(f"{advice} ({error})") from error
-    return module, _reason(logger)
+def _exporter(signal: Signal) -> Any:
+    """Returns the SDK's exporter for a signal. Raises ConfigError if gRPC is requested but its extra is missing."""
+    grpc = variables.option(signal, "PROTOCOL") == "grpc"
+    package, (module, name) = f"{_PACKAGE}.{'grpc' if grpc else 'http'}", _EXPORTERS[signal]
+    if grpc:
+        try:
+            import_module(package)
+        except ImportError as error:
+            advice = "exporting by OTLP over grpc needs an extra: pip install 'outbox-relay[grpc]'"
+            raise ConfigError(f"{advice} ({error})") from error
+    # The exporter for gRPC would refuse `none` in the variable.
+    compression = _COMPRESSIONS[variables.option(signal, "COMPRESSION") or "none"]
+    compressions = import_module("grpc" if grpc else package).Compression
+    exporter = getattr(import_module(f"{package}.{module}"), name)(compression=compressions[compression])
+    # With gRPC, a base class in a module of its own logs for both signals.
+    _report_changes(exporter, signal, _reason(f"{package}.{'exporter' if grpc else module}"))
+    return exporter
 
 
 def _report_changes(exporter: Any, signal: Signal, reason: _Reason) -> None:

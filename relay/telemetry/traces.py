@@ -35,6 +35,7 @@ from relay.model.delivery import Answer, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.rules.request import valid_traceparent, valid_tracestate
 from relay.telemetry.otlp import close, resource
+from relay.telemetry.variables import batch_size
 
 # The parent of a span that begins a new trace.
 _ROOT = Context()
@@ -50,7 +51,7 @@ class Traces:
         self._continued = continued
         self._provider = TracerProvider(resource=resource(replica), shutdown_on_exit=False)
         self._provider.sampler = _ProducersSampler(self._provider.sampler)
-        self._provider.add_span_processor(BatchSpanProcessor(exporter))
+        self._provider.add_span_processor(BatchSpanProcessor(exporter, max_export_batch_size=batch_size()))
         self._tracer = self._provider.get_tracer("relay", __version__)
 
     def attempt(self, job: Job, destination: Destination) -> "Attempt":

@@ -8,13 +8,12 @@ import pytest
 from aiohttp import web as http
 from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
+from opentelemetry.sdk import environment_variables
 
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from tests.conftest import Connection
 from tests.receiver import Receiver
 from tests.service.replica import Installation
-
-CANNOT_USE = "OpenTelemetry cannot use its OTEL_* variables:"
 
 
 @dataclass
@@ -25,6 +24,7 @@ class Collector:
     port: int = 0
     exports: int = 0
     metrics: dict[str, Metric] = field(default_factory=dict)
+    scopes: dict[str, list[str]] = field(default_factory=dict)
     resource: dict[str, str] = field(default_factory=dict)
     changed: asyncio.Condition = field(default_factory=asyncio.Condition)
 
@@ -34,6 +34,7 @@ class Collector:
         for each in export.resource_metrics:
             self.resource = {pair.key: pair.value.string_value for pair in each.resource.attributes}
             self.metrics = {metric.name: metric for scope in each.scope_metrics for metric in scope.metrics}
+            self.scopes = {scope.scope.name: [metric.name for metric in scope.metrics] for scope in each.scope_metrics}
         self.exports += 1
         async with self.changed:
             self.changed.notify_all()
@@ -139,30 +140,38 @@ async def test_variables_can_turn_the_export_of_metrics_off(
     assert collector.exports == 0
 
 
-@pytest.mark.parametrize(
-    ("variables", "sentence"),
-    [
-        (
-            {"OTEL_METRICS_EXPORTER": "statsd"},
-            "OTEL_METRICS_EXPORTER is 'statsd'; the relay supports otlp, prometheus and none",
-        ),
-        (
-            {"OTEL_EXPORTER_OTLP_METRICS_PROTOCOL": "http/json"},
-            "OTEL_EXPORTER_OTLP_PROTOCOL is 'http/json'; the relay supports http/protobuf and grpc",
-        ),
-        (
-            {"OTEL_METRIC_EXPORT_INTERVAL": "0"},
-            f"{CANNOT_USE} interval value 0.0 is invalid and needs to be larger than zero.",
-        ),
-        (
-            {"OTEL_TRACES_EXPORTER": "otlp", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT": "few"},
-            f"{CANNOT_USE} OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT must be a non-negative integer but got few",
-        ),
-    ],
-)  # fmt: skip
-async def test_an_invalid_otel_variable_prevents_the_start(
-    exporting: Installation, variables: dict[str, str], sentence: str
+async def test_the_sdks_own_metrics_are_exported_beside_the_relays(
+    exporting: Installation, collector: Collector
 ) -> None:
-    exporting.environment |= variables
-    done = await exporting.command("run")
-    assert (done.code, done.error) == (2, f"relay: {sentence}\n")
+    exporting.environment["OTEL_PYTHON_SDK_INTERNAL_METRICS_ENABLED"] = "true"
+    replica = await exporting.start()
+    # The SDK's first value is the duration of the first collection.
+    for _ in range(3):
+        await collector.another()
+    assert await replica.stop() == 0
+    assert not replica.logged("library")
+    assert collector.scopes["relay"].count("relay.delivery.latency") == 1
+    assert {scope for scope, names in collector.scopes.items() if "relay.delivery.latency" in names} == {"relay"}
+    if hasattr(environment_variables, "OTEL_PYTHON_SDK_INTERNAL_METRICS_ENABLED"):
+        assert len(collector.scopes) == 2
+
+
+async def test_invalid_otel_values_are_logged_and_the_replica_exports_without_them(
+    exporting: Installation, collector: Collector
+) -> None:
+    invalid = {
+        "OTEL_METRICS_EXPORTER": "statsd",
+        "OTEL_TRACES_EXPORTER": "zipkin",
+        "OTEL_EXPORTER_OTLP_METRICS_PROTOCOL": "http/json",
+        "OTEL_METRIC_EXPORT_INTERVAL": "0",
+        "OTEL_METRICS_EXEMPLAR_FILTER": "some",
+        # The SDK reads this one when it is imported.
+        "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT": "few",
+    }
+    exporting.environment |= invalid | {"OTEL_PROPAGATORS": "xray", "OTEL_LOGS_EXPORTER": "console"}
+    replica = await exporting.start()
+    assert await replica.stop() == 0
+    logged = [(each["variable"], each["value"]) for each in replica.logged("otel_value_ignored", level="warning")]
+    assert sorted(logged) == sorted(invalid.items())
+    assert replica.logged("replica_started", traces=True)
+    assert "relay.delivery.latency" in collector.metrics

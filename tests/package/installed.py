@@ -84,8 +84,9 @@ def test_the_module_runs_as_the_command(installed: Installed) -> None:
 
 
 def test_a_plain_installation_can_export_traces(installed: Installed) -> None:
-    code = "from relay.telemetry import otlp; print(type(otlp.span_exporter('http/protobuf')).__name__)"
-    assert installed.run("python", "-c", code) == "OTLPSpanExporter\n"
+    endpoint = "import os; os.environ['OTEL_EXPORTER_OTLP_ENDPOINT'] = 'http://127.0.0.1:9'"
+    code = f"{endpoint}; from relay.telemetry import otlp; print(type(otlp.traces('one')).__name__)"
+    assert installed.run("python", "-c", code) == "Traces\n"
 
 
 def test_the_demo_keeps_the_promise(installed: Installed) -> None:

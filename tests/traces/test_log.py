@@ -13,8 +13,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.pipeline.deliver import Deliverer
-from relay.telemetry import LogFormat, configure_logging, event
-from relay.telemetry.otlp import span_exporter
+from relay.telemetry import LogFormat, configure_logging, event, otlp
 from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.receiver import Receiver, status
@@ -90,10 +89,11 @@ def test_library_messages_are_logged_without_credentials(monkeypatch: pytest.Mon
     assert line["text"] == "no http://…@host/path?… (again)"
 
 
-def test_an_invalid_collector_header_is_logged_without_its_value(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_invalid_collector_header_is_logged_without_its_value(monkeypatch: pytest.MonkeyPatch) -> None:
     lines = printed(monkeypatch, io.StringIO())
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_HEADERS", "authorization: Bearer the-token")
-    span_exporter("http/protobuf").shutdown()
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:9")
+    await otlp.traces("one").close()
     assert "Header format invalid" in lines.getvalue()
     assert "the-token" not in lines.getvalue()
 

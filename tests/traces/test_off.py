@@ -124,49 +124,9 @@ async def test_the_standard_variables_turn_tracing_on_and_off(
         await traces.close()
 
 
-@pytest.mark.parametrize(
-    ("variables", "sentence"),
-    [
-        ({"OTEL_TRACES_EXPORTER": "zipkin"}, "OTEL_TRACES_EXPORTER is 'zipkin'; the relay supports otlp and none"),
-        (
-            {"OTEL_TRACES_EXPORTER": "otlp", "OTEL_EXPORTER_OTLP_PROTOCOL": "http/json"},
-            "OTEL_EXPORTER_OTLP_PROTOCOL is 'http/json'; the relay supports http/protobuf and grpc",
-        ),
-    ],
-)
-def test_an_unsupported_exporter_is_refused(
-    monkeypatch: pytest.MonkeyPatch, variables: dict[str, str], sentence: str
-) -> None:
-    for name, value in variables.items():
-        monkeypatch.setenv(name, value)
-    with pytest.raises(ConfigError) as refused:
-        otlp.traces("one")
-    assert str(refused.value) == sentence
-
-
-@pytest.mark.parametrize(
-    ("variables", "what"),
-    [
-        ({"OTEL_BSP_MAX_QUEUE_SIZE": "10"}, "max_export_batch_size must be less than or equal to max_queue_size"),
-        (
-            {"OTEL_EXPORTER_OTLP_PROTOCOL": "grpc", "OTEL_EXPORTER_OTLP_COMPRESSION": "zip"},
-            'Invalid value "zip" for compression',
-        ),
-    ],
-)
-def test_an_invalid_otel_variable_is_a_configuration_error(
-    monkeypatch: pytest.MonkeyPatch, variables: dict[str, str], what: str
-) -> None:
-    for name, value in {"OTEL_TRACES_EXPORTER": "otlp", **variables}.items():
-        monkeypatch.setenv(name, value)
-    with pytest.raises(ConfigError, match=rf"^OpenTelemetry cannot use its OTEL_\* variables: {what}"):
-        otlp.traces("one")
-
-
-@pytest.mark.parametrize(("protocol", "extra"), [("http/protobuf", "otlp"), ("grpc", "grpc")])
-def test_a_missing_extra_is_a_configuration_error(monkeypatch: pytest.MonkeyPatch, protocol: str, extra: str) -> None:
+def test_a_missing_extra_is_a_configuration_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTEL_TRACES_EXPORTER", "otlp")
-    monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)
-    monkeypatch.setitem(sys.modules, f"opentelemetry.exporter.otlp.proto.{protocol.partition('/')[0]}", None)
-    with pytest.raises(ConfigError, match=rf"pip install 'outbox-relay\[{extra}\]'"):
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
+    monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.grpc", None)
+    with pytest.raises(ConfigError, match=r"pip install 'outbox-relay\[grpc\]'"):
         otlp.traces("one")
