@@ -19,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog surfaces browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
+.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog surfaces browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix versions bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -152,6 +152,9 @@ failover: $(READY) ## lose the primary, switch over and change passwords under l
 matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
 	@$(BIN)/python -m tests.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS:tests=),--tests $(ARGS))
 
+versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; ONLY=lowest ARGS=
+	@$(BIN)/python -m tests.versions --workers $(WORKERS) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS:tests=),--tests $(ARGS))
+
 bench: $(READY) ## compare the relay with the textbook queue, bare loops and peers; QUICK=1 for the short form, JOBS= JSON=1
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
@@ -192,7 +195,7 @@ chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED
 	@$(BIN)/python -m tests.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 nightly: ## run the long forms of the checks that .ci/run keeps short; takes some hours
-	$(MAKE) matrix package-test sample pages failover tracing transport hanging rate
+	$(MAKE) matrix versions package-test sample pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/service/test_delivery.py tests/store/test_settle.py'
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) histories COUNT=2000
