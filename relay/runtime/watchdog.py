@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import Self
+from typing import Self, cast
 
 from relay.telemetry import event
 
@@ -48,7 +48,7 @@ class Watchdog:
         threading.Thread(target=self._watch, name="watchdog", daemon=True).start()
         # An older thread, such as that of a monitoring agent, has not blocked them.
         for number in _SIGNALS:
-            self._loop.add_signal_handler(number, signal.pthread_kill, receiver.ident, number)
+            self._loop.add_signal_handler(number, signal.pthread_kill, cast("int", receiver.ident), number)
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:

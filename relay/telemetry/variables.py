@@ -98,7 +98,7 @@ def correct() -> None:
             elif text != given:
                 os.environ[name] = text
     batch = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"
-    if int(os.environ.get(batch, 0)) > _queue_size():
+    if int(os.environ.get(batch, "0")) > _queue_size():
         _report(batch, os.environ.pop(batch), f"at most OTEL_BSP_MAX_QUEUE_SIZE, {_queue_size()}")
 
 
