@@ -105,10 +105,10 @@ hanging: $(READY) ## measure how a hanging destination affects 19 others; prints
 rate: $(READY) ## measure how exactly a rate limit holds over 30 s
 	@$(BIN)/python -m tests.bench.rate
 
-producers: $(READY) ## run the code in docs/producers in every language (Debian packages: see tests/producers/stacks.py)
+producers: $(READY) ## run the code in docs/produce in every language (Debian packages: see tests/producers/stacks.py)
 	@$(BIN)/pytest tests/producers/stacks.py
 
-receivers: $(READY) ## run the receivers in docs/receivers in every language, and verify signatures with Node's libraries (Debian packages: see tests/docs/stacks.py)
+receivers: $(READY) ## run the receivers in docs/receive in every language, and verify signatures with Node's libraries (Debian packages: see tests/docs/stacks.py)
 	@$(BIN)/pytest tests/docs/stacks.py tests/credentials/libraries.py
 
 catalog: $(READY) ## write schema/catalog.txt from the migrations
@@ -218,7 +218,7 @@ floors: $(READY)
 migrations: $(READY)
 	@$(BIN)/squawk schema/*.sql
 
-docs: $(READY) ## write docs/configuration.md, docs/cli.md, and the table of surfaces in docs/admin.md, from the code
+docs: $(READY) ## write docs/reference/configuration.md, docs/reference/cli.md, and the table of surfaces in docs/operate/dashboard.md, from the code
 	@$(BIN)/python -m tests.docs.reference
 	@$(BIN)/python -m tests.docs.manual
 	@$(BIN)/python -m tests.web.surfaces

@@ -1,7 +1,7 @@
 # A try-out environment: `docker compose up` builds the image and shows deliveries. The dashboard is on
 # http://127.0.0.1:8080/admin/, with the token in RELAY_WEB_ADMIN_TOKEN below.
 # `docker compose --profile monitoring up` adds Prometheus, and Grafana on http://127.0.0.1:3000 without a login.
-# Not for production, because this file contains passwords and secrets; see docs/kubernetes.md instead.
+# Not for production, because this file contains passwords and secrets; see docs/deploy/kubernetes.md instead.
 
 x-relay: &relay
   build: .

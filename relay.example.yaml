@@ -1,4 +1,4 @@
-# A small configuration; docs/configuration.md has every key. Check it with: relay --config relay.example.yaml check
+# A small configuration; docs/reference/configuration.md has every key. Check it with: relay --config relay.example.yaml check
 # The database comes from the environment: RELAY_DATABASE_DSN=postgresql://relay@localhost/app
 
 defaults:

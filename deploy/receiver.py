@@ -1,4 +1,4 @@
-"""The receiver in docker-compose.yml: prints each delivery, answers 204. docs/receivers.md shows how to verify it."""
+"""The receiver in docker-compose.yml: prints each delivery and answers 204. It verifies no signature."""
 
 import os
 import sys

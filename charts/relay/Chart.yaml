@@ -16,6 +16,6 @@ annotations:
   artifacthub.io/license: Apache-2.0
   artifacthub.io/links: |
     - name: Kubernetes guide
-      url: https://github.com/OWNER/outbox-relay/blob/main/docs/kubernetes.md
+      url: https://github.com/OWNER/outbox-relay/blob/main/docs/deploy/kubernetes.md
     - name: Changelog
       url: https://github.com/OWNER/outbox-relay/blob/main/CHANGELOG.md

@@ -29,10 +29,10 @@ database:
   # -- Key in that Secret.
   key: dsn
 
-# -- Webhooks by name, with the keys of `destinations.NAME` in docs/configuration.md. Write a secret as `{secretKeyRef: {name, key}}`.
+# -- Webhooks by name, with the keys of `destinations.NAME` in docs/reference/configuration.md. Write a secret as `{secretKeyRef: {name, key}}`.
 destinations: {}
 
-# -- The other groups of docs/configuration.md (`database`, `replica`, `retention`, `defaults`, `log`, …), as in relay.yaml.
+# -- The other groups of docs/reference/configuration.md (`database`, `replica`, `retention`, `defaults`, `log`, …), as in relay.yaml.
 config: {}
 
 # -- Additional keys to mount as files: `{secretKeyRef: {name, key}}` becomes `/run/relay/secrets/NAME/KEY`, `{configMapKeyRef: {name, key}}` becomes `/run/relay/configmaps/NAME/KEY`.
@@ -227,7 +227,7 @@ autoscaling:
   # -- How fast it scales, as in `autoscaling/v2`.
   behavior: {}
   keda:
-    # -- Whether KEDA 2 scales by how long jobs wait, as well as by CPU (docs/kubernetes.md).
+    # -- Whether KEDA 2 scales by how long jobs wait, as well as by CPU (docs/deploy/kubernetes.md).
     enabled: false
     # -- Another pod for each so many seconds that the oldest due job waits.
     waitPerPodSeconds: 10

@@ -41,34 +41,34 @@ nav:
       - docs/getting-started.md
       - docs/concepts.md
       - docs/questions.md
-      - docs/compare.md
-      - docs/moving.md
+      - docs/design/compare.md
+      - docs/produce/moving.md
   - Write jobs:
       - schema/README.md
-      - docs/producers/
+      - docs/produce/
   - Receive jobs:
-      - docs/receivers.md
-      - docs/receivers/
-      - docs/deduplication.md
-      - docs/testing.md
+      - docs/receive/requests.md
+      - docs/receive/
+      - docs/receive/deduplication.md
+      - docs/produce/testing.md
   - Deploy:
-      - docs/installing.md
-      - docs/kubernetes.md
+      - docs/deploy/installing.md
+      - docs/deploy/kubernetes.md
       - charts/relay/README.md
-      - docs/configuration.md
-      - docs/schema.md
+      - docs/reference/configuration.md
+      - docs/deploy/migrations.md
   - Operate:
-      - docs/operations.md
-      - docs/cli.md
-      - docs/admin.md
-      - docs/events.md
-      - docs/metrics.md
-      - docs/tracing.md
-      - docs/performance.md
-      - docs/several-databases.md
-      - docs/managed-postgresql.md
+      - docs/operate/runbook.md
+      - docs/reference/cli.md
+      - docs/operate/dashboard.md
+      - docs/operate/events.md
+      - docs/reference/metrics.md
+      - docs/operate/tracing.md
+      - docs/design/performance.md
+      - docs/deploy/several-databases.md
+      - docs/deploy/managed-postgresql.md
   - Trust:
-      - docs/faults.md
+      - docs/design/faults.md
       - docs/stability.md
       - SECURITY.md
       - CHANGELOG.md

@@ -141,7 +141,7 @@ class Signature(Section):
 
     preset: Literal["github", "shopify", "slack", "stripe"] | None = None
     """Signs as this service does. It sets all keys below except `secret`; write only those that differ. `github`
-    and `shopify` also add the headers that their middleware requires (docs/receivers.md)."""
+    and `shopify` also add the headers that their middleware requires (docs/receive/requests.md)."""
     secret: Reference
     """The key of the HMAC, as text."""
     header: HeaderName
@@ -221,7 +221,7 @@ class DestinationSettings(Defaults):
     credential, as with Slack and Teams: only its host is ever shown."""
     topics: tuple[Topic, ...] = ()
     """Topics that the destination subscribes to: a topic, `prefix.*`, or `*`, which excludes the relay's events
-    (docs/events.md). Without any, it receives only jobs that name it. A topic has 1 to 255 of the characters
+    (docs/operate/events.md). Without any, it receives only jobs that name it. A topic has 1 to 255 of the characters
     `A-Z a-z 0-9 _ . : / -` and begins with a letter, digit or `_`."""
     secrets: tuple[Token, ...] = ()
     """Standard Webhooks signing secrets: `whsec_…`, or `whsk_…` (ed25519), with which the receiver needs only a public

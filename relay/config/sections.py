@@ -1,6 +1,7 @@
 """The sections of the configuration and every key in them: type, default, limits and meaning.
 
-`relay.config.destinations` has those of destinations. The text below a key is its description in docs/configuration.md.
+`relay.config.destinations` has those of destinations. The text below a key is its description in
+docs/reference/configuration.md.
 """
 
 import socket

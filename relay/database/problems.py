@@ -6,7 +6,7 @@ from relay.database.migration import Comparison
 from relay.database.pool import Database, Transaction
 from relay.errors import SchemaError
 
-_ONCE = "docs/producers/once.md shows how to enqueue an event only once"
+_ONCE = "docs/produce/once.md shows how to enqueue an event only once"
 _SENTENCES = {
     "missing": "{name} outbox.{table} is missing, though its migration is recorded: `relay check --schema` lists all "
     "that is missing, `relay migrate --sql` prints the statements that create it, and a backup has the rows",

@@ -1,4 +1,6 @@
-"""All metrics of the relay: name, unit, labels, meaning and the source of the values. docs/metrics.md lists them.
+"""All metrics of the relay: name, unit, labels, meaning and the source of the values.
+
+docs/reference/metrics.md lists them.
 
 Labels are destinations, error classes, loops, reasons and the version, and never an id, a key or a URL.
 """

@@ -2,7 +2,7 @@
 
 Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads the sampler, limits and batch sizes from the
 standard OTEL_* variables. Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if
-those have no name. docs/tracing.md lists all spans.
+those have no name. docs/operate/tracing.md lists all spans.
 """
 
 import asyncio

@@ -1,4 +1,6 @@
-"""A pytest plugin that runs a real relay beside the database of the application under test. See docs/testing.md.
+"""A pytest plugin that runs a real relay beside the database of the application under test.
+
+See docs/produce/testing.md.
 
 pytest_plugins = ["relay.testing"]
 """

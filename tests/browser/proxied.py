@@ -1,4 +1,4 @@
-"""`make browser`: the dashboard below a path of a real nginx, in each form that docs/admin.md lists."""
+"""`make browser`: the dashboard below a path of a real nginx, in each form that docs/operate/dashboard.md lists."""
 
 import asyncio
 import contextlib

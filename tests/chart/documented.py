@@ -1,4 +1,4 @@
-"""`make chart-test`: what docs/kubernetes.md says to type works."""
+"""`make chart-test`: what docs/deploy/kubernetes.md says to type works."""
 
 import functools
 import operator
@@ -17,7 +17,7 @@ from tests.chart.pod import one
 from tests.docs.pages import snippet, text
 from tests.harness.postgres import Postgres
 
-PAGE = "docs/kubernetes.md"
+PAGE = "docs/deploy/kubernetes.md"
 EXAMPLES = re.findall(r"<!-- test: (values \w+) -->", text(PAGE))
 
 
@@ -35,7 +35,7 @@ def test_the_values_of_a_gitops_example_are_taken(engine: Engine, example: str, 
 
 def test_the_database_of_a_shard_is_a_small_difference(engine: Engine) -> None:
     shared = {"destinations": {"billing": {"url": "https://billing.example/hooks", "topics": ["order.*"]}}}
-    north = yaml.safe_load(snippet("docs/several-databases.md", "north"))
+    north = yaml.safe_load(snippet("docs/deploy/several-databases.md", "north"))
     north["destinations"]["billing"] |= shared["destinations"]["billing"]  # as Helm merges two files
     assert engine.render(north)
 

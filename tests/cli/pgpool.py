@@ -23,7 +23,7 @@ def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
     if is_root():
         os.chown(folder, NOBODY, NOBODY)
     settings, access = folder / "pgpool.conf", folder / "pool_hba.conf"
-    # As docs/managed-postgresql.md advises for one server.
+    # As docs/deploy/managed-postgresql.md advises for one server.
     settings.write_text(
         f"backend_clustering_mode = 'raw'\nlisten_addresses = '127.0.0.1'\nport = {port}\n"
         f"socket_dir = '{folder}'\npcp_socket_dir = '{folder}'\npcp_port = {free_port()}\n"

@@ -1,4 +1,4 @@
-"""The runbook in docs/operations.md: every command is typed, and prints what the page says."""
+"""The runbook in docs/operate/runbook.md: every command is typed, and prints what the page says."""
 
 import asyncio
 import re
@@ -12,7 +12,7 @@ from relay.demo.sandbox import Sandbox
 from tests.cli.conftest import DEAD, Connection, Insert, Relay, fail
 from tests.docs.pages import inline_code, table, text
 
-PAGE = "docs/operations.md"
+PAGE = "docs/operate/runbook.md"
 BACKOFF = {"attempts": "3", "claims": "3", "run_at": "now() + interval '5 h'"}
 DIED = {**DEAD, "finished_at": "now()"}
 REPLICA = """

@@ -208,7 +208,7 @@ def test_no_repr_and_no_crash_report_has_a_credential(loaded: Load) -> None:
 
 
 def test_the_page_shows_each_form(loaded: Load, tmp_path: Path) -> None:
-    text = snippet("docs/configuration.md", "credentials")
+    text = snippet("docs/reference/configuration.md", "credentials")
     secrets = dict.fromkeys(re.findall(r"env: (\w+)", text), "https://hooks.example/secret")
     secrets |= {name: "whsec_" + "QUJD" * 8 for name in secrets if name.endswith("_SIGNING")}
     secrets |= {name: "whsk_" + "QUJD" * 10 + "QUI=" for name in secrets if name.endswith("_ED25519")}

@@ -1,4 +1,4 @@
-"""The page docs/cli.md, which `make docs` writes from the parser."""
+"""The page docs/reference/cli.md, which `make docs` writes from the parser."""
 
 from collections.abc import Iterator
 
@@ -7,7 +7,7 @@ import click
 from relay.cli import main
 from tests.docs.pages import ROOT
 
-PAGE = ROOT / "docs/cli.md"
+PAGE = ROOT / "docs/reference/cli.md"
 
 # The width of click's help on a wide terminal, given main's max_content_width.
 _WIDTH = 98

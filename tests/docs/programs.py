@@ -1,4 +1,4 @@
-"""Runs the receivers of docs/receivers: a replica delivers to them, and then come copies and forged requests."""
+"""Runs the receivers of docs/receive: a replica delivers to them, and then come copies and forged requests."""
 
 import asyncio
 import contextlib
@@ -39,9 +39,9 @@ class Program:
 
 def page(name: str, folder: Path, files: Mapping[str, str | None]) -> None:
     """Write the code of a page to files, each with the name of its block; locks are waited for only 0.3 s."""
-    text = Path(__file__).parents[2].joinpath(f"docs/receivers/{name}.md").read_text()
+    text = Path(__file__).parents[2].joinpath(f"docs/receive/{name}.md").read_text()
     for file, block in files.items():
-        code = snippet(f"docs/receivers/{name}.md", block) if block else text.split("```")[1].partition("\n")[2]
+        code = snippet(f"docs/receive/{name}.md", block) if block else text.split("```")[1].partition("\n")[2]
         target = folder / file
         target.parent.mkdir(parents=True, exist_ok=True)
         assert block or text.count("```") == 2
@@ -53,7 +53,7 @@ async def check(
 ) -> None:
     """Start the programs and a replica, and check what each receiver answers and does."""
     await connection.execute("DROP TABLE IF EXISTS received, payment")
-    await connection.execute(snippet("docs/receivers/README.md", "tables").encode())
+    await connection.execute(snippet("docs/receive/README.md", "tables").encode())
     parts = {key: str(value) for key, value in conninfo_to_dict(installation.dsn).items()}
     database = {
         "PGHOST": parts["host"],

@@ -1,4 +1,4 @@
-"""The page docs/configuration.md, which `make docs` writes from the settings."""
+"""The page docs/reference/configuration.md, which `make docs` writes from the settings."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 from relay.config import Settings
 from tests.docs.pages import ROOT
 
-PAGE = ROOT / "docs/configuration.md"
+PAGE = ROOT / "docs/reference/configuration.md"
 
 _INTRODUCTION = """\
 # Configuration

@@ -10,7 +10,7 @@ import pytest
 
 from tests.docs.pages import snippet
 
-PAGE = "docs/deduplication.md"
+PAGE = "docs/receive/deduplication.md"
 Receive = Callable[..., int]
 
 

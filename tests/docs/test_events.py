@@ -1,4 +1,4 @@
-"""docs/events.md describes the events that are sent."""
+"""docs/operate/events.md describes the events that are sent."""
 
 import asyncio
 import json
@@ -29,7 +29,7 @@ from tests.receiver import Arrival, Receiver, status
 from tests.service.replica import SECRET
 from tests.store.jobs import Jobs, claim, dead, webhook
 
-PAGE = "docs/events.md"
+PAGE = "docs/operate/events.md"
 URL_SECRET = "the-secret-part"
 
 Translate = Callable[..., Awaitable[Any]]

@@ -20,7 +20,7 @@ def test_an_administrator_who_is_no_superuser_installs_the_relay(postgres: Postg
             dsn = postgres.dsn("managed").replace("postgres@", "cloud_admin@")
             assert relay(dsn, "migrate") == 0
             with psycopg.connect(dsn, autocommit=True) as admin:
-                admin.execute(snippet("docs/managed-postgresql.md", "sql roles").encode())
+                admin.execute(snippet("docs/deploy/managed-postgresql.md", "sql roles").encode())
             assert relay(dsn.replace("cloud_admin@", "relay@"), "check") == 0
         finally:
             superuser.execute("DROP DATABASE IF EXISTS managed")

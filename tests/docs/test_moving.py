@@ -11,7 +11,7 @@ from psycopg.rows import TupleRow
 
 from tests.docs.pages import snippet
 
-PAGE = "docs/moving.md"
+PAGE = "docs/produce/moving.md"
 OWN = b"INSERT INTO outbox_events (event_type, aggregate_id, payload) VALUES ('order.paid', %s, %s)"
 DEBEZIUM = b"INSERT INTO outboxevent VALUES (%s, 'order', %s, 'paid', %s)"
 UUIDS = [uuid.UUID(int=n) for n in (9, 3, 7, 1, 5)]  # not in the order in which they are inserted

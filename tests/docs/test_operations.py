@@ -27,7 +27,7 @@ from tests.harness.postgres import Postgres
 from tests.majors import binaries
 from tests.schema.restored import dump, restore
 
-PAGE = "docs/operations.md"
+PAGE = "docs/operate/runbook.md"
 
 
 def _events() -> set[tuple[str, str]]:

@@ -64,7 +64,7 @@ def test_every_target_of_make_that_a_page_names_exists() -> None:
 
 
 def test_every_verb_stands_in_the_readme_or_in_the_page_of_verbs() -> None:
-    pages = text("README.md") + text("docs/cli.md")
+    pages = text("README.md") + text("docs/reference/cli.md")
     missing = [verb for verb in _verbs(main, "relay") if not re.search(rf"\b{verb}\b", pages)]
     assert missing == []
 
@@ -91,9 +91,12 @@ def test_every_setting_that_the_guides_name_exists() -> None:
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
     schema = "\n".join(file.read_text() for file in (ROOT / "schema").glob("*.sql"))
     known = (
-        _settings() | foreign | set(ErrorClass) | {row[0].strip("`") for row in table("docs/operations.md", "event")}
+        _settings()
+        | foreign
+        | set(ErrorClass)
+        | {row[0].strip("`") for row in table("docs/operate/runbook.md", "event")}
     )
-    for path in ("README.md", "docs/receivers.md", "docs/operations.md"):
+    for path in ("README.md", "docs/receive/requests.md", "docs/operate/runbook.md"):
         for code in inline_code(text(path)):
             for word in re.findall(r"^[a-z]+(?:[_.][a-z]+)+(?=$|: )", code):
                 assert word in known or re.search(rf"\b{re.escape(word)}\b", schema), f"{path} names `{word}`"
@@ -108,7 +111,7 @@ def test_the_table_of_states_has_exactly_the_statuses() -> None:
 
 def test_the_table_of_refusals_has_exactly_the_constraints() -> None:
     written = text("schema/0001_job.sql").partition("-- Input.")[2]
-    cells = [row[0] for row in table("docs/producers/README.md", "the error names")]
+    cells = [row[0] for row in table("docs/produce/README.md", "the error names")]
     named = [code for cell in cells for code in inline_code(cell) if code.startswith("job_")]
     renamed = dict(re.findall(r"RENAME CONSTRAINT (\w+) TO (\w+)", text("schema/0013_payload_or_body.sql")))
     by_trigger = re.findall(r"CONSTRAINT = '(\w+)'", text("schema/0021_events.sql"))

@@ -20,7 +20,7 @@ from relay.rules.signing import public_key, secret_bytes, signing_key
 from tests.docs.pages import inline_code, snippet, table, text
 from tests.docs.wire import JOB, deliver
 
-PAGE = "docs/receivers.md"
+PAGE = "docs/receive/requests.md"
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()
 OTHER = "whsec_" + base64.b64encode(b"another secret of thirty-two byte").decode()
 DESTINATION = Destination("billing", "https://billing.example/hooks", secrets=(secret_bytes(SECRET),))

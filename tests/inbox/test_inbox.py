@@ -1,4 +1,4 @@
-"""The code of docs/receivers/python.md processes each event once, with every driver."""
+"""The code of docs/receive/python.md processes each event once, with every driver."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -22,7 +22,7 @@ CREDIT = "INSERT INTO effect VALUES ('{}')"
 def page() -> dict[str, Any]:
     """The functions of the page."""
     found: dict[str, Any] = {}
-    exec("\n".join(blocks("docs/receivers/python.md", "python")), found)  # noqa: S102
+    exec("\n".join(blocks("docs/receive/python.md", "python")), found)  # noqa: S102
     return found
 
 

@@ -1,10 +1,10 @@
-"""docs/metrics.md matches the code."""
+"""docs/reference/metrics.md matches the code."""
 
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from tests.docs.pages import inline_code, table
 from tests.metrics.test_counts import prometheus_name
 
-PAGE = "docs/metrics.md"
+PAGE = "docs/reference/metrics.md"
 
 
 def test_the_page_lists_exactly_the_metrics_of_the_code() -> None:

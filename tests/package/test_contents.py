@@ -106,7 +106,7 @@ def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Built
 
 
 def test_the_installation_page_has_every_dependency(built: Built) -> None:
-    page = (ROOT / "docs/installing.md").read_text()
+    page = (ROOT / "docs/deploy/installing.md").read_text()
     dependencies = [each for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each]
     names = {re.split(r"[^\w-]", each, maxsplit=1)[0] for each in dependencies}
     extras = {f"outbox-relay[{each}]" for each in metadata(built).get_all("Provides-Extra", [])}

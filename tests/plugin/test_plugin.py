@@ -84,8 +84,8 @@ def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:
 
 def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
     for name, file in (("conftest", "conftest.py"), ("producer", "test_producer.py"), ("receiver", "test_receiver.py")):
-        (tmp_path / file).write_text(snippet("docs/testing.md", name))
-    (tmp_path / "shop.py").write_text(blocks("docs/receivers/flask.md", "python")[0])
+        (tmp_path / file).write_text(snippet("docs/produce/testing.md", name))
+    (tmp_path / "shop.py").write_text(blocks("docs/receive/flask.md", "python")[0])
     with psycopg.connect(new_database) as connection:
         connection.execute(outbox_receiver.SCHEMA.encode())
         connection.execute("CREATE TABLE payment (order_id bigint NOT NULL, total numeric NOT NULL)")
@@ -101,7 +101,7 @@ def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute("CREATE ROLE ci LOGIN SUPERUSER PASSWORD 'p@ss-of-the-ci'")
         connection.execute("SELECT pg_reload_conf()")
-    (tmp_path / "conftest.py").write_text(snippet("docs/testing.md", "conftest") + CLEAN)
+    (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest") + CLEAN)
     (tmp_path / "test_parallel.py").write_text(PARALLEL)
     url = new_database.replace("://postgres@", f"+psycopg://ci:{PASSWORD}@")
     printed = run_pytest(tmp_path, "-n2", TEST_DATABASE=url)
@@ -109,7 +109,7 @@ def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_
 
 
 def test_a_database_that_cannot_be_used_is_named_without_its_password(postgres: Postgres, tmp_path: Path) -> None:
-    (tmp_path / "conftest.py").write_text(snippet("docs/testing.md", "conftest"))
+    (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
     printed = run_pytest(tmp_path, TEST_DATABASE=postgres.dsn("missing").replace("@", f":{PASSWORD}@"))
     assert 'database "missing" does not exist' in printed

@@ -28,7 +28,7 @@ GO_CACHE = Path(__file__).parents[2] / ".cache" / "go"
 def page(folder: Path, name: str, language: str, *files: str) -> None:
     """Writes the code of a page to the first of `files` in a folder, and copies the driver, which is the second."""
     source, driver = files
-    (folder / source).write_text("\n".join(blocks(f"docs/producers/{name}.md", language)))
+    (folder / source).write_text("\n".join(blocks(f"docs/produce/{name}.md", language)))
     shutil.copy(DRIVERS / driver, folder)
 
 
@@ -94,7 +94,7 @@ def test_php(shop: str, shop_owner: str, tmp_path: Path) -> None:
 
 
 async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
-    [migration] = blocks("docs/schema.md", "ruby")
+    [migration] = blocks("docs/deploy/migrations.md", "ruby")
     (tmp_path / "outbox.sql").write_text(script())
     (tmp_path / "outbox.rb").write_text(migration)
     shutil.copy(DRIVERS / "migrate.rb", tmp_path)
@@ -104,12 +104,12 @@ async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
 
 
 def test_the_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: Path) -> None:
-    code = snippet("docs/deduplication.md", "javascript")
+    code = snippet("docs/receive/deduplication.md", "javascript")
     (tmp_path / "page.mjs").write_text(code)
     (tmp_path / "short_timeout.mjs").write_text(code.replace("'5s'", "'100ms'"))
     (tmp_path / "node_modules").symlink_to(modules())
     shutil.copy(DRIVERS / "receiver.mjs", tmp_path)
     with psycopg.connect(new_database, autocommit=True) as connection:
-        connection.execute(snippet("docs/deduplication.md", "table").encode())
+        connection.execute(snippet("docs/receive/deduplication.md", "table").encode())
         connection.execute("CREATE TABLE account AS SELECT 0 AS balance")
     run_program(new_database, tmp_path, "node", "receiver.mjs")

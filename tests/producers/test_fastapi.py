@@ -15,7 +15,7 @@ SCOPE = ', scope="function"'
 @pytest.mark.parametrize(("scope", "status"), [(SCOPE, 500), ("", 200)], ids=["as written", "without the scope"])
 async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int) -> None:
     monkeypatch.setenv("DATABASE_URL", url(shop, "postgresql+psycopg"))
-    [code] = blocks("docs/producers/fastapi.md", "python")
+    [code] = blocks("docs/produce/fastapi.md", "python")
     assert SCOPE in code
     page: dict[str, Any] = {"__name__": "page"}
     exec(code.replace(SCOPE, scope), page)  # noqa: S102

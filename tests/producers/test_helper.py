@@ -194,7 +194,7 @@ def test_the_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
 
 
 async def test_the_examples_of_the_page_run(shop: str, shop_owner: str, async_connection: Any) -> None:
-    assert len(blocks("docs/producers/python.md", "python")) == 3
+    assert len(blocks("docs/produce/python.md", "python")) == 3
     page, orm = names("python"), names("sqlalchemy")
     orm["event"].remove(Session, "after_flush", orm["announce"])
     with psycopg.connect(shop, autocommit=True) as connection:

@@ -18,7 +18,7 @@ from tests.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_creat
 def names(page: str) -> dict[str, Any]:
     """Returns the names that the Python code of a page defines."""
     found: dict[str, Any] = {"__name__": page}
-    exec("\n".join(blocks(f"docs/producers/{page}.md", "python")), found)  # noqa: S102
+    exec("\n".join(blocks(f"docs/produce/{page}.md", "python")), found)  # noqa: S102
     return found
 
 
@@ -35,7 +35,7 @@ def psql(dsn: str, script: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_psql(shop: str, shop_owner: str) -> None:
-    pay, *create = blocks("docs/producers/psql.md", "sql")
+    pay, *create = blocks("docs/produce/psql.md", "sql")
     done = psql(shop, pay)
     assert done.returncode == 0, done.stderr
     refused = psql(shop, pay.replace("42", "13"))
@@ -126,7 +126,7 @@ def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, An
 
 
 def test_triggers(shop: str, shop_owner: str) -> None:
-    [trigger] = blocks("docs/producers/triggers.md", "sql")
+    [trigger] = blocks("docs/produce/triggers.md", "sql")
     changes = """
         BEGIN; SET LOCAL outbox.traceparent = 'TRACEPARENT'; UPDATE orders SET status = 'paid' WHERE id = 42; COMMIT;
         UPDATE orders SET status = 'paid' WHERE id = 42;
@@ -146,7 +146,7 @@ def test_triggers(shop: str, shop_owner: str) -> None:
 
 @pytest.mark.parametrize("as_owner", [False, True])
 def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: str, *, as_owner: bool) -> None:
-    [trigger] = blocks("docs/producers/triggers.md", "sql")
+    [trigger] = blocks("docs/produce/triggers.md", "sql")
     assert psql(shop, f"{trigger} CREATE SEQUENCE order_id START 5000;").returncode == 0
     dsn = shop_owner if as_owner else shop
     with psycopg.connect(dsn, autocommit=True) as one, psycopg.connect(dsn, autocommit=True) as other:
@@ -158,7 +158,7 @@ def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: st
 
 
 def test_an_event_is_enqueued_once_for_every_subscriber(shop: str, shop_owner: str) -> None:
-    table, enqueue, forget = (each.encode() for each in blocks("docs/producers/once.md", "sql"))
+    table, enqueue, forget = (each.encode() for each in blocks("docs/produce/once.md", "sql"))
     with psycopg.connect(shop) as connection:
         connection.execute(table)
         returned = []

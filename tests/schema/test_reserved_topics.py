@@ -9,7 +9,7 @@ from relay.rules.topics import is_event_topic
 from tests.docs.pages import text
 from tests.schema.rows import Connection, column, insert, subscribe
 
-RESERVED = [*re.findall(r"^### (relay\..*)", text("docs/events.md"), re.MULTILINE), "relay.endpoint.disabled"]
+RESERVED = [*re.findall(r"^### (relay\..*)", text("docs/operate/events.md"), re.MULTILINE), "relay.endpoint.disabled"]
 FREE = ["relay", "relay.x", "relay.ping", "relay.job", "relay.jobs.dead", "relay.operational", "my.relay.job.dead"]
 
 

@@ -1,4 +1,4 @@
-"""Three databases, each with a relay of its own and the same destination, as docs/several-databases.md describes."""
+"""Three databases, each with a relay of its own and the same destination (docs/deploy/several-databases.md)."""
 
 import asyncio
 import json

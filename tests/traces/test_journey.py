@@ -30,9 +30,9 @@ def provider(collector: Collector, service: str) -> TracerProvider:
 
 
 def produce(dsn: str, shop: TracerProvider) -> None:
-    """Runs the example in docs/tracing.md on an instrumented connection."""
+    """Runs the example in docs/operate/tracing.md on an instrumented connection."""
     example: dict[str, Callable[..., None]] = {}
-    exec(snippet("docs/tracing.md", "psycopg"), example)  # noqa: S102 - our own page
+    exec(snippet("docs/operate/tracing.md", "psycopg"), example)  # noqa: S102 - our own page
     with psycopg.connect(dsn, autocommit=True) as connection:
         PsycopgInstrumentor().instrument_connection(connection, tracer_provider=shop)
         example["pay"](connection, shop.get_tracer("shop"), 42)

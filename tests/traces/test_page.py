@@ -1,4 +1,4 @@
-"""docs/tracing.md lists exactly the spans and attributes of the code."""
+"""docs/operate/tracing.md lists exactly the spans and attributes of the code."""
 
 import asyncio
 import re
@@ -14,7 +14,7 @@ from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.docs.pages import snippet, table
 
-PAGE = "docs/tracing.md"
+PAGE = "docs/operate/tracing.md"
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 JOB = Job(7, "shop", "t", "customer@secret.example", "key", "application/json", b"payload", {"X": "y"}, 1, 1,
           traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE")  # fmt: skip

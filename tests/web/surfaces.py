@@ -1,4 +1,4 @@
-"""The table in docs/admin.md of what can be changed from where. `make docs` writes it.
+"""The table in docs/operate/dashboard.md of what can be changed from where. `make docs` writes it.
 
 A change is a command with --by, since it is recorded. Its last word ends its routes.
 """
@@ -14,7 +14,7 @@ from relay.web.admin.openapi import document
 from tests.docs.pages import ROOT
 from tests.web.test_authorisation import FORMS, LOOK
 
-PAGE = ROOT / "docs/admin.md"
+PAGE = ROOT / "docs/operate/dashboard.md"
 _TABLE = re.compile(r"(<!-- table: surfaces -->\n).*?\n(?=\n)", re.DOTALL)
 
 

@@ -1,4 +1,4 @@
-# Applies outbox.rb, the migration of docs/schema.md.
+# Applies outbox.rb, the migration of docs/deploy/migrations.md.
 require "active_record"
 require_relative "outbox"
 
