@@ -21,8 +21,9 @@ class Apply(Protocol[_Item_contra, _Result_co]):
 async def bisect(items: Sequence[Item], apply: Apply[Item, Result], locked: list[Item] | None = None) -> list[Result]:
     """Applies a transaction to all items but the locked ones, which are appended to `locked`. Returns its results.
 
-    The first try has all items and is patient. After a conflict each half is tried on its own, in order and no longer
-    patiently, down to single items. So a locked row costs a few short waits, and the other items go through.
+    The first try has all items and the long lock timeout. After a conflict, the two halves are tried one after the
+    other with the short timeout, and are halved again down to single items. So a locked row costs a few short waits,
+    and the other items go through.
     """
     batches, results, patient = [items] if items else [], list[Result](), True
     while batches:

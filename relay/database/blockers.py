@@ -27,7 +27,10 @@ async def blockers_reported(
     pid: int,
     ours: Sequence[int],
 ) -> AsyncIterator[None]:
-    """Calls `tell` once for each transaction, except `ours`, that keeps blocking `pid` or has the migration lock."""
+    """Calls `tell` once for each transaction that keeps blocking the session `pid`, or that has the migration lock.
+
+    The sessions in `ours` belong to this migration, and are not reported.
+    """
     watching = asyncio.create_task(_watch(tell, connect, {"pid": pid, "ours": list(ours)}))
     try:
         yield

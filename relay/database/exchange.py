@@ -131,5 +131,8 @@ class Exchange:
 
 
 def _name(variant: _Variant) -> bytes:
-    """A name that stands for no other statement, even where a pooler mixes up the statements of its clients."""
+    """Returns the name under which a statement is prepared.
+
+    No other statement gets the same name, so it is safe even where a pooler mixes up the statements of its clients.
+    """
     return b"relay_" + hashlib.shake_128(repr(variant).encode()).hexdigest(8).encode()

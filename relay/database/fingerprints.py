@@ -11,15 +11,15 @@ from relay.rules.fingerprints import ROLLOUT_S, Target, disagreement, fingerprin
 
 #: The statement whose rows `disagreements` reads.
 FINGERPRINTS: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})
-# After this time `update` leaves the other destinations to its next call, since the next beat waits for it.
+# The next beat waits for `update`. So after this time, `update` leaves the remaining destinations to its next call.
 _BUDGET_S = 0.5
 
 
 class Fingerprints:
     """This replica's fingerprints, which a thread computes because they are slow.
 
-    Replicas with the same configuration need only `of_all`. Those of single destinations cost a hash for each URL and
-    secret, so they exist only while another replica has the destination and a different `of_all`.
+    Replicas with the same configuration need only `of_all`. The fingerprint of a single destination costs a hash for
+    each URL and secret. So it is computed only while another replica has that destination and a different `of_all`.
     """
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class Fingerprints:
         """Computes what is missing for the destinations `to_compare`, and forgets the others' fingerprints."""
         until_s = time.monotonic() + _BUDGET_S
         self._keep(set(to_compare))
-        # Once it is published, it must follow the configuration even while nobody compares it.
+        # Once `of_all` is published, it must follow the configuration even while no other replica compares it.
         if self._outdated and not (alone and self.of_all is None):
             targets = self._targets
             self.of_all = await asyncio.to_thread(fingerprint_of_all, targets, self._salt)
@@ -67,7 +67,10 @@ class Fingerprints:
 
 
 def disagreements(rows: Iterable[Row]) -> dict[str, Disagreement]:
-    """Returns by destination where live replicas have disagreed for longer than a rollout; see FINGERPRINTS."""
+    """Returns the destinations about which live replicas have disagreed for longer than a rollout takes.
+
+    `rows` are the result of the statement FINGERPRINTS.
+    """
     found = {
         name: disagreement([Fingerprint(replica, url, frozenset(keys), age_s) for replica, url, keys, age_s in each])
         for name, each in rows

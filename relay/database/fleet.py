@@ -41,7 +41,7 @@ class Fleet:
         # Deliveries that could not be recorded, since another session had their destination locked.
         self._missed: list[tuple[Destination, str | None]] = []
         self._fingerprints = Fingerprints()
-        # The fingerprints of single destinations that the row has; None if that is not known.
+        # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
         self._stored: object = None
         # As of the last beat.
         self._to_compare: Sequence[str] = ()
@@ -84,8 +84,8 @@ class Fleet:
     async def report(self, outcomes: Sequence[tuple[Destination, str | None]]) -> list[tuple[str, str]]:
         """Records which destinations fail, and pauses those that have failed for their `pause_after_s`.
 
-        Each has the error of its last attempt, or None if a job was delivered since the last report. Returns the paused
-        destinations, and why.
+        `outcomes` pairs each destination with the error of its last attempt, or with None if a job was delivered since
+        the last report. Returns the destinations that were paused, each with the reason.
         """
         # Without the missed deliveries, the next failure would look like part of a long outage.
         outcomes = list({each[0].name: each for each in (*outcomes, *self._missed)}.values())
@@ -114,7 +114,7 @@ class Fleet:
             "state": as_jsonb(state),
             "idle": idle,
             "fingerprint": self._fingerprints.of_all,
-            # Those of thousands of destinations are too large to be written with every beat.
+            # The fingerprints of thousands of destinations are too large to be written with every beat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
         [found] = await self._database.transact(("beat", parameters))

@@ -30,8 +30,8 @@ async def locked(database: Database, lanes: Collection[Lane], *, patient: bool =
     async with _locked(database, lanes, patient=patient) as transaction:
         yield transaction
     if lanes:
-        # The change is committed, so a failure here is not the caller's. Always patient, because this may wait for a
-        # settle that itself waits for a row lock, though for 0.5 s at most.
+        # The change is committed, so the caller must not see a failure of the second transaction. That transaction
+        # is always patient, because it may wait for a settle that itself waits up to 0.5 s for a row lock.
         with contextlib.suppress(*CONFLICTS, *UNAVAILABLE, LaneContentionError):
             async with _locked(database, lanes, patient=True):
                 pass

@@ -13,7 +13,8 @@ from psycopg_pool import AsyncConnectionPool
 
 from relay.database.login import Connection
 
-# The pool checks the age of a connection when it gets it back. It gets all of them back this often in their lifetime.
+# The pool replaces an old connection only when it gets the connection back. So the lender returns all kept connections
+# to the pool this many times in their lifetime.
 _CHECKS_OF_AGE = 20
 
 

@@ -25,7 +25,7 @@ class Login:
 
     def __init__(self, dsn: Dsn) -> None:
         self._dsn = dsn
-        #: Why the last login was refused, or could not be tried for want of a readable file; None if it was accepted.
+        #: Why the last login failed: the server refused it, or a file could not be read. None if it was accepted.
         self.refusal: str | None = None
 
     def dsn(self) -> str:
@@ -53,7 +53,8 @@ class Connection(AsyncConnection[Any]):
 
         `on_event_lost` gets the reason when an event of the relay cannot be written.
 
-        Raises errors.InvalidPassword if it refuses them, and another psycopg.OperationalError if it is unreachable.
+        Raises errors.InvalidPassword if the server refuses the credentials, and another psycopg.OperationalError if the
+        server is unreachable.
         """
         tried = None
         while (dsn := login.dsn()) != tried:

@@ -41,7 +41,7 @@ async def listen(
     """
     async with await _connect(dsn, connect_timeout_s, name) as connection:
         arrives = await _probe(connection, producers_dsn, connect_timeout_s)
-        # Gets those that arrive with the reply to a statement.
+        # This handler gets the notifications that arrive together with the reply to a statement.
         connection.add_notify_handler(lambda notify: on_notify(notify.payload))
         await connection.execute(b"LISTEN outbox")
         on_ready(arrives)
@@ -95,7 +95,8 @@ async def _connect(dsn: Dsn, connect_timeout_s: float, name: str) -> Connection:
 
 async def _probe(connection: Connection, producers_dsn: Dsn, connect_timeout_s: float) -> bool:
     await connection.execute(b"LISTEN outbox_probe")
-    # From another connection: a session's own NOTIFY comes back with the reply, even through a pooler.
+    # The NOTIFY is sent from another connection. A session's own NOTIFY would prove nothing, because it comes back
+    # with the reply even through a pooler.
     async with await _connect(producers_dsn, connect_timeout_s, "relay probe") as other:
         await other.execute(b"SELECT pg_catalog.pg_notify('outbox_probe', '')")
     # The generator holds the connection until it ends, so no statement may run inside the loop.

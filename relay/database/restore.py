@@ -50,7 +50,7 @@ async def _differences(connection: AsyncConnection) -> list[Difference]:
 
 
 def _is_missing_grant(difference: Difference) -> bool:
-    """Whether a grant is missing, fully or in part, or PUBLIC has one too many, as after a restore."""
+    """Whether a restore explains the difference: all or part of a grant is missing, or PUBLIC has an extra one."""
     if difference.kind != "grant":
         return False
     if difference.wanted is None:

@@ -23,7 +23,7 @@ class DeadJob(NamedTuple):
 
 
 def claim_parameters(ranges: Sequence[Range], *, narrow: bool) -> Parameters:
-    """Returns the ranges for claim.sql. `narrow` scans one row of each, whatever its width."""
+    """Returns the ranges as parameters of claim.sql. With `narrow`, the claim reads only one row of each range."""
     return {
         "destinations": [r.destination for r in ranges],
         "priorities": [r.priority for r in ranges],
@@ -58,7 +58,7 @@ def claimed_few(rows: Sequence[Row], locked_by: str, sent_s: float, *, width: in
 
 
 def first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
-    """Converts the rows of first_due.sql, of which the last one has the seconds until the next job becomes due."""
+    """Converts the rows of first_due.sql. Its last row has the seconds until the next job becomes due."""
     *due, (*_, next_due_s) = rows
     found = [FirstDue(name, priority, retries, Cursor(at, id_ - 1)) for name, priority, retries, at, id_, _ in due]
     return found, math.inf if next_due_s is None else next_due_s

@@ -35,10 +35,10 @@ class Store:
         self._lease_s = float(lease_s)
 
     async def claim(self, ranges: Sequence[Range], *, payload_bytes: int) -> Claimed:
-        """Starts due jobs of `ranges`, at most `payload_bytes` in total and no more than each destination has free.
+        """Starts due jobs of `ranges`, up to each destination's free capacity and `payload_bytes` of payloads in all.
 
         Another claim may be starting a job of the same lane, if a lower id was committed late. After such a conflict
-        this tries again, in the last tries with one row of each range. Raises one of CONFLICTS if all tries fail.
+        this tries again. The last tries read only one row of each range. Raises one of CONFLICTS if all tries fail.
         """
 
         async def execute(lease: rows.Parameters, *, narrow: bool) -> list[rows.Row]:
@@ -49,7 +49,10 @@ class Store:
         return await self._claim(execute, payload_bytes)
 
     async def claim_within(self, totals: Mapping[str, int], ranges: Sequence[Range], *, payload_bytes: int) -> Claimed:
-        """Does the same for destinations of which all replicas together may run at most `totals` jobs."""
+        """Starts due jobs as `claim` does, for destinations that have a limit for the whole fleet.
+
+        `totals` says for each destination how many jobs all replicas together may run.
+        """
         left: dict[str, int | None] = {}
 
         async def execute(lease: rows.Parameters, *, narrow: bool) -> list[rows.Row]:
@@ -88,9 +91,9 @@ class Store:
         raise AssertionError("the last try returns or raises")
 
     async def first_due(self) -> tuple[list[FirstDue], float]:
-        """Returns the ranges with due rows, and the seconds until the next job becomes due, inf if none is scheduled.
+        """Returns the ranges with due rows, and the seconds until the next job becomes due.
 
-        Leaves out paused destinations.
+        The seconds are infinite if no job is scheduled. Paused destinations are left out.
         """
         [found] = await self._database.transact(("first_due", {}))
         return rows.first_due(found)
@@ -98,9 +101,10 @@ class Store:
     async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
         """Writes outcomes and advances their lanes, in one transaction and one round trip.
 
-        The outcome of a claim that is no longer this replica's changes nothing and is missing from the result. Raises
-        one of CONFLICTS and writes nothing if another session has one of the rows locked for longer than 500 ms, or 20
-        ms unless `patient`. It also raises one if `patient` and an event cannot be written.
+        The outcome of a claim that is no longer this replica's changes nothing and is missing from the result.
+
+        A `patient` settle waits 500 ms for a row that another session has locked, any other 20 ms. After that it raises
+        one of CONFLICTS and writes nothing. A `patient` settle also does so if an event cannot be written.
         """
         batch = sorted(settlements, key=lambda s: s.job.id)
         written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
@@ -179,7 +183,7 @@ class Store:
     async def report_blocked(
         self, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int
     ) -> tuple[str, int]:
-        """Writes events about up to `limit` dead jobs after `after` that have held back others for too long.
+        """Writes events about dead jobs that have held back others for too long: at most `limit`, after job `after`.
 
         Returns the job after which to continue; ("", 0) is the start.
         """
@@ -194,9 +198,9 @@ class Store:
         return name or "", id_ or 0
 
     async def unblock_lanes(self, destinations: Sequence[str], *, limit: int) -> int:
-        """Unblocks the lanes of at most `limit` dead jobs that block them although the policy is now `skip`.
+        """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
 
-        Returns the number of jobs. Locked lanes are left for a later call.
+        Handles at most `limit` dead jobs, and returns their number. Locked lanes are left for a later call.
         """
         parameters = {"destinations": list(destinations), "limit": limit}
         [blocking] = await self._database.transact(("blocking_dead", parameters))
@@ -212,11 +216,15 @@ class Store:
     async def retain_jobs(
         self, age_s: float, *, limit: int, after: datetime | None = None, destinations: Sequence[str] = ()
     ) -> Deleted:
-        """Deletes done and discarded jobs older than `age_s`; with `destinations` only theirs, of `limit` jobs."""
+        """Deletes at most `limit` done and discarded jobs that are older than `age_s` and finished after `after`.
+
+        If `destinations` are given, it reads the next `limit` finished jobs of all destinations, and deletes those
+        that belong to the given ones. The result then counts the jobs that were read.
+        """
         return await self._retain("retain_own" if destinations else "retain_jobs", age_s, limit, after, destinations)
 
     async def retain_attempts(self, age_s: float, *, limit: int, after: datetime | None = None) -> Deleted:
-        """Deletes at most `limit` failed attempts older than `age_s`, none that failed before `after`."""
+        """Deletes at most `limit` failed attempts that are older than `age_s`, starting at the time `after`."""
         return await self._retain("retain_attempts", age_s, limit, after, ())
 
     async def _retain(self, name: str, age_s: float, limit: int, after: datetime | None, of: Sequence[str]) -> Deleted:
@@ -244,5 +252,5 @@ class Store:
         return f"{self._replica} {next(self._serials):x}"
 
     async def set_idle(self, *, idle: bool) -> None:
-        """Raises or lowers the idle flag, with which producers send a NOTIFY for each new job."""
+        """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""
         await self._database.transact(("idle", {"idle": idle}))

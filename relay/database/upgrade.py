@@ -1,4 +1,4 @@
-"""The SQL that applies migrations to a database in use: their locks, their files, and what the files lack.
+"""Builds the SQL that applies migrations to a database in use: it takes their locks and runs their files.
 
 A released file is never edited. So what it needs on a database with rows and producers is added here, for
 `relay migrate` and for the script of `relay migrate --sql` alike.
@@ -26,8 +26,9 @@ CREATE TABLE IF NOT EXISTS outbox.migration (
 """
 #: This migration refuses infinite times, so finite_times.sql runs before it.
 NEEDS_FINITE_TIMES = "0011_times"
-# The first migration refuses topics that producers of schema 9 may use, and the second one allows them again. So the
-# second one also runs in the transaction of the first, and no producer is refused in between. It can run twice.
+# The first of these two migrations refuses topics that producers of schema 9 may use, and the second allows them again.
+# So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
+# it runs again in its own turn.
 _CORRECTED_BY = {"0021_events": "0033_event_topics"}
 
 _RECORD = sql.SQL(

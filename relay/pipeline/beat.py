@@ -1,4 +1,4 @@
-"""Tells the other replicas that this one is alive and what is wrong with its destinations, and reads what they tell."""
+"""Tells the other replicas that this one is alive and what is wrong with its destinations, and reads their reports."""
 
 import logging
 import math
@@ -14,7 +14,8 @@ from relay.telemetry import event
 
 # Bounds the size of the row when thousands of destinations fail.
 _MOST_PUBLISHED = 500
-# Two replicas convert the same time slightly differently, and must not prolong it in turn.
+# Two replicas convert the end of a Retry-After slightly differently. Without this tolerance, each would take the
+# other's value for a later one, and they would prolong the wait in turn.
 _TOLERANCE_S = 1.0
 
 
@@ -64,7 +65,7 @@ class Beat:
         return BEAT_S
 
     async def _fingerprint(self) -> None:
-        """A replica that cannot compute fingerprints is not compared with the others, and still delivers."""
+        """Computes missing fingerprints. If that fails, this replica still delivers, but is compared with no other."""
         try:
             await self._fleet.fingerprint(self._clock.epoch_s())
         except ValueError as error:

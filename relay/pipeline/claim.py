@@ -19,7 +19,7 @@ from relay.rules.slowness import Slowness
 _SHORTEST_PAUSE_S = 0.005
 # While producers send no NOTIFY, claims for a destination stop after this pause and the scout takes over.
 _UNANNOUNCED_PAUSE_S = 0.05
-# At most so long after the fleet has reached the limit of a destination, or while another replica claims for it.
+# The longest pause while the fleet is at the limit of a destination, or while another replica claims for it.
 _SHARED_PAUSE_S = 0.05
 # A claim reads a few pages for each destination, even without a due job, and all of them wait for its result.
 _MOST_DESTINATIONS = 50
@@ -79,7 +79,10 @@ class Claimer:
             self._wake_loop("claim")
 
     def on_notify(self, name: str) -> None:
-        """Handles a NOTIFY for a destination. Without a name, some job becomes due within seconds."""
+        """Handles a NOTIFY by claiming for the destination `name`.
+
+        An empty name announces a job that becomes due within seconds. It wakes the scout, which finds out when.
+        """
         self._flag.count_notify()
         if name:
             self.wake(name)
@@ -87,7 +90,11 @@ class Claimer:
             self._wake_loop("scout")
 
     def on_scouted(self, first_due: Sequence[FirstDue], *, took_s: float, pause_s: float) -> None:
-        """Handles the first due row of each range, which the scout found in `took_s`; it polls again in `pause_s`."""
+        """Claims for the destinations in which the scout found due jobs, unless they have no free capacity.
+
+        `first_due` has the first due row of each range. The scout's query took `took_s` seconds, and its next one
+        follows in `pause_s` seconds.
+        """
         now_s = time.monotonic()
         self._slowness.scouted(now_s, took_s=took_s, pause_s=pause_s)
         for due in first_due:
@@ -102,9 +109,9 @@ class Claimer:
                 self._wake_loop("claim")
 
     async def step(self) -> float:
-        """Sends one claim, if one is due, and a second one for destinations that limit the whole fleet.
+        """Claims for the destinations whose turn has come, and returns the seconds until the next claim.
 
-        Returns the seconds until the next one.
+        Destinations with a `max_in_flight_total` are claimed in a separate statement.
         """
         capacities = self._capacities(time.monotonic())
         limited = {name: capacities.pop(name) for name in [*capacities] if self._schedules[name].total is not None}
@@ -136,7 +143,7 @@ class Claimer:
             claimed = await self._store.claim(ranges, payload_bytes=payload_bytes)
         took_s = time.monotonic() - now_s
         self._slowness.claimed(now_s + took_s, took_s=took_s, jobs=len(claimed.jobs))
-        # A destination that was removed meanwhile has another schedule if it is back.
+        # Leaves out destinations that were removed during the claim. One that was added again has a new schedule.
         current = {name: each for name, each in capacities.items() if self._schedules.get(name) is schedules[name]}
         self._reschedule(current, claimed, shares)
         self._on_claimed(claimed.jobs, now_s)
@@ -220,7 +227,8 @@ class Claimer:
             elif full:
                 schedule.full = True
                 schedule.pause_s = _SHORTEST_PAUSE_S
-                # This replica's own slots wake the claimer, those of others do not.
+                # A slot that becomes free in this replica wakes the claimer. One in another replica does not, so the
+                # claimer has to look again soon if the fleet's limit was the reason.
                 shared_s = _SHARED_PAUSE_S * self._rng.uniform(0.2, 1.0)
                 schedule.next_claim_s = now_s + (shared_s if left < capacity.jobs else self._poll_s)
             else:

@@ -38,7 +38,7 @@ class Dispatcher:
         rng: random.Random,
     ) -> None:
         self._queues = {d.name: DestinationQueue(d) for d in destinations}
-        # Kept for removed destinations: their open requests count if the destination comes back.
+        # The queues of removed destinations. If one is added again, its open requests still use up slots.
         self._removed: dict[str, DestinationQueue] = {}
         self._deliver = deliver
         self._settle = settle
@@ -62,7 +62,7 @@ class Dispatcher:
             queues[destination.name] = queue = known.pop(destination.name, None) or DestinationQueue(destination)
             if queue.destination != destination:
                 queue.configure(destination)
-        # Replaced, not changed: another thread may be reading the old dictionary.
+        # The dictionary is replaced and not changed, because another thread may be reading the old one.
         self._queues, self._removed = queues, known
         for queue in known.values():
             queue.cancel_timer()
@@ -94,9 +94,10 @@ class Dispatcher:
         return self._payload_budget_bytes - self._bytes_held
 
     def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
-        """Takes from the last claim whether more jobs may be due than it had capacity for, and more retries.
+        """Records what the last claim left in the database, so that a free slot can ask for another claim.
 
-        `limit` is what left free slots empty.
+        `more` says that the claim used up its capacity, so more jobs may be due. `retries` says the same of its
+        capacity for retries. If the claim could not fill the free slots, `limit` names the limit that stopped it.
         """
         queue = self._queues[name]
         queue.backlog, queue.retry_backlog, queue.limit = more, retries, limit
@@ -149,7 +150,8 @@ class Dispatcher:
 
     def cut_off(self) -> None:
         """Cuts off all open requests at once and releases their jobs."""
-        # Not before the next turn of the event loop: a task cancelled before its first step would not release its job.
+        # A task that is cancelled before its first step would not release its job. So the tasks are cancelled in the
+        # next turn of the event loop, when all of them have begun.
         asyncio.get_running_loop().call_soon(self._cancel_tasks)
 
     def _cancel_tasks(self) -> None:

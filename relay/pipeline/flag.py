@@ -29,7 +29,8 @@ class IdleFlag:
         self._raised_s = 0.0
         self._notifies = 0
         self._counted_since_s = 0.0
-        # When the rate was last too high. Every replica hears the same NOTIFYs, and any of them may lower the flag.
+        # When too many NOTIFYs last arrived. Every replica hears the same ones, so another replica may have lowered
+        # the flag at that time.
         self._crowded_s = -math.inf
 
     @property

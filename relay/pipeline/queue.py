@@ -17,11 +17,12 @@ from relay.telemetry.instruments import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
 _AHEAD_S = 0.05
-# At most so many for each slot. If they wait for `_STALE_S`, the receiver has become slow, and one for each slot stays.
-# Otherwise they would keep urgent jobs waiting, and would be sent long after a pause.
+# At most so many jobs are claimed ahead for each slot. If they wait for `_STALE_S`, the receiver has become slow, and
+# all but one for each slot are released. Otherwise they would keep urgent jobs waiting, and would still be sent long
+# after the destination was paused.
 _MOST_AHEAD = 4
 _STALE_S = 1.0
-# For how long an error is published.
+# For how long the beat reports the last error of a destination.
 _RECENT_S = 600.0
 
 
@@ -32,16 +33,18 @@ class DestinationQueue:
         self.destination = destination
         self.flow = FlowControl(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s)
         self._limit_share()
-        #: The jobs whose request is open, by `Job.key`, each with the newest claim of the job made since, if any.
+        #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
+        #: request was open. Then it is the newest claim.
         self.open_requests: dict[tuple[int, str], Job | None] = {}
         self.waiting: deque[Job] = deque()
         self.waiting_retries = 0
         self._put_s = 0.0
-        #: Whether the last claim may have left due jobs in the database, and due retries, for want of capacity.
+        #: Whether the last claim used up its capacity, so that more jobs may be due in the database. `retry_backlog`
+        #: says the same of its capacity for retries.
         self.backlog = self.retry_backlog = False
-        # Whether a claim was asked for that has not read the capacity yet.
+        # Whether this queue has asked for a claim, and the claimer has not called `capacity` since.
         self._claim_asked = False
-        #: What left free slots empty in the last claim.
+        #: The limit that kept the last claim from filling the free slots, if there was one.
         self.limit: Limit | None = None
         #: The payload bytes of the jobs that wait or are in flight.
         self.bytes_held = 0
@@ -67,7 +70,7 @@ class DestinationQueue:
         return own if total is None else min(own, total)
 
     def _limit_share(self) -> None:
-        """Lets nothing start before this replica has a share, if the whole fleet has a rate limit."""
+        """If the whole fleet has a rate limit, lets no job start until a beat has given this replica its share."""
         self.flow.share(NO_SHARE if self.destination.rate_per_s_total is not None else None, time.monotonic())
 
     def set_timer(self, now_s: float, on_time: Callable[["DestinationQueue"], None]) -> None:
@@ -123,7 +126,10 @@ class DestinationQueue:
         self.open_requests[job.key] = None
 
     def cut_off(self, job: Job) -> Job | None:
-        """Frees the slot of a request that was cut off; returns the newest claim of its job, if there was another."""
+        """Frees the slot of a request that was cut off.
+
+        If the job was claimed again while the request was open, returns the newest claim.
+        """
         self.flow.release(retry=job.is_retry)
         return self.open_requests.pop(job.key)
 
@@ -165,7 +171,10 @@ class DestinationQueue:
         return min(_MOST_AHEAD * each.max_in_flight, math.ceil(self._rate_per_s(now_s) * _AHEAD_S))
 
     def _rate_per_s(self, now_s: float) -> float:
-        """How fast jobs finish: the mean of this period, if it is long enough, and those before."""
+        """Returns how many jobs finish per second, as a moving average.
+
+        The current period counts for half, once it is longer than `_AHEAD_S`.
+        """
         period_s = now_s - self._counted_since_s
         return (self._finished_per_s + self._finished / period_s) / 2 if period_s > _AHEAD_S else self._finished_per_s
 
@@ -204,7 +213,7 @@ class DestinationQueue:
         return None
 
     def abnormal(self, now_s: float, now_epoch_s: float) -> dict[str, object]:
-        """What is not normal, as outbox.replica has it.
+        """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
         """

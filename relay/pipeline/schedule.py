@@ -10,8 +10,8 @@ class Schedule:
     """The claims of one destination.
 
     `full` means that the destination has no free capacity; the dispatcher wakes it when a slot is free. `woken` means
-    that it was woken after its last claim was sent, and `rested` that it had no next claim until then. `total` is the
-    limit of jobs in flight for the whole fleet.
+    that it was woken after its last claim was sent. `rested` means that no claim was planned when it was woken, as on
+    an idle system. `total` is the limit of jobs in flight for the whole fleet.
     """
 
     pause_s: float

@@ -21,11 +21,12 @@ class OnScouted(Protocol):
 
 
 class Scout:
-    """Polls every 50 ms while the idle flag is lowered, since producers send no NOTIFY then.
+    """Polls for due jobs. While the idle flag is lowered, producers send no NOTIFY, so it polls every 50 ms.
 
-    Afterwards the pause doubles up to `poll_s`, so that jobs committed unannounced just before are found soon, and up
-    to `idle_poll_s` while every new job is announced. It starts again at 50 ms when other jobs are due than before, and
-    ends when the next job becomes due.
+    Once the flag is raised, the pause doubles with each poll. It grows slowly because a transaction that read the
+    lowered flag may still commit a job. The longest pause is `poll_s`, or `idle_poll_s` while a NOTIFY announces every
+    new job. The pause returns to 50 ms when a poll finds other due jobs than the previous one. It is cut short when a
+    scheduled job becomes due.
     """
 
     def __init__(

@@ -20,12 +20,12 @@ _PRIORITY_TURNS = 8
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
 # entries in front. The overlap is needed because `run_at` is the start of the producer's transaction, which may commit
-# after later ones. Each claim reads the entries of the overlap again, so frequent claims take the long one only four
-# times a second. The scout finds jobs that commit later still.
+# after later ones. Each claim reads the dead entries in the overlap again, so most claims use the short overlap. Four
+# times a second, a claim uses the long one. The scout finds jobs that commit later still.
 _OVERLAP, _LONG_OVERLAP = timedelta(seconds=0.1), timedelta(seconds=2)
 _LONG_OVERLAP_EVERY_S = 0.25
-# Only claims that follow each other this closely start at the scout's row. Rarer ones would save little, and a job that
-# they miss would wait long for the next.
+# Claims from a backlog start at the first due row that the scout found, but only if they follow each other this
+# closely. Rarer claims would save little, and a job that they miss would wait long for the next claim.
 _FREQUENT_S = 0.1
 
 
@@ -53,8 +53,8 @@ class Search:
         self._read_up_to: dict[_RangeKey, datetime] = {}
         # The first due row as the scout found it, until a claim has started there.
         self._first_due: dict[_RangeKey, Cursor] = {}
-        # The ranges that have more rows than claims can take, and where to start: at the first due row once the scout
-        # has found it. Before that row, every job since the last vacuum has left a dead entry.
+        # The ranges that have more rows than claims can take, each with the row at which claims start. Once the scout
+        # has found the first due row, they start there, which skips the dead entries of all jobs since the last vacuum.
         self._backlog: dict[_RangeKey, Cursor] = {}
 
     def begin(self, now_s: float) -> None:
@@ -87,11 +87,13 @@ class Search:
         return ranges
 
     def record(self, scanned: Sequence[Scanned], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
-        """Records the rows that a claim read; returns whether the next claim should follow at once.
+        """Records the rows that a claim read. Returns True in the two cases where the next one must follow at once.
 
-        It should if the claim left capacity free and a range has more rows. The rows that it read then belong to a few
-        lanes, or to locked ones. The next claim continues behind them and reads twice as many. It also should at the
-        end of a backlog, since a job may have been committed before the scout's row.
+        In the first case, the claim left capacity free although a range has more rows. The rows that it read then
+        belong to a few lanes, or to locked ones. The next claim continues behind them and reads twice as many.
+
+        In the second case, a backlog has ended. Its claims started at the scout's row, so they may have missed a job
+        that was committed in front of that row.
 
         `full` means that the claim left no capacity, `retries_full` that it left none for retries.
         """

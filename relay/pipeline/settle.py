@@ -18,7 +18,7 @@ from relay.telemetry import event
 _BATCH = 500
 _MOST_QUEUED = 2 * _BATCH
 _RETRY_S = 0.5
-# For how long outcomes hold back a claim at most.
+# The longest time that a claim waits for queued outcomes to be written.
 _LONGEST_HOLD_S = 1.0
 
 
@@ -35,7 +35,7 @@ class Settler:
         # Settlements of rows that another session had locked, each with the time of its next try.
         self._postponed: deque[tuple[float, Settlement]] = deque()
         self._tried_postponed = False
-        # How many postponed settlements to try at once: twice as many each time, until a row is locked.
+        # How many postponed settlements to try at once. It doubles after each success, and is 1 after a locked row.
         self._together = 1
         self._writing = False
         self._stepped = asyncio.Event()
@@ -50,9 +50,9 @@ class Settler:
         return not (self._queue or self._postponed or self._writing)
 
     def hold_back(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
-        """Returns the step `claim` with a wait before it while more outcomes are queued than two batches can write.
+        """Wraps the step `claim`, so that it first waits while more than two batches of outcomes are queued.
 
-        Without that, they would fill the memory when the database is slower than the receivers.
+        Without that wait, outcomes would fill the memory when the database is slower than the receivers.
         """
 
         async def step() -> float:
@@ -90,8 +90,8 @@ class Settler:
                     if self._tried_postponed and len(written) == self._together:
                         self._together *= 2
         finally:
-            # Some are left if the database is unreachable. If their outcome was committed after all, it matches no row
-            # the second time.
+            # If the database is unreachable, the unwritten pieces go back into the queue. One of them may have been
+            # committed after all. Writing it again is harmless, because its fencing tokens then match no row.
             self._queue.extendleft(settlement for piece in pieces for settlement in reversed(piece))
             self._writing = False
             self._stepped.set()
@@ -101,8 +101,8 @@ class Settler:
 
     def _next_batch(self) -> tuple[list[Settlement], bool]:
         """Returns the next batch, and whether its statement may wait for a row lock."""
-        # Postponed settlements are tried apart, so that they delay no other again. They take every second turn at most,
-        # however many there are.
+        # Postponed settlements get batches of their own, so that their locked rows do not delay other outcomes again.
+        # While other outcomes are queued, they get every second batch at most.
         due = bool(self._postponed) and self._postponed[0][0] <= time.monotonic()
         self._tried_postponed = due and not (self._queue and self._tried_postponed)
         if self._tried_postponed:
@@ -115,7 +115,7 @@ class Settler:
         self._together = 1
         if len(batch) == 1:
             event(logging.WARNING, "settle_postponed", job=batch[0].job.id, why=type(conflict).__name__)
-            # Not chained: the next claim starts the lane's next job.
+            # A postponed settlement does not chain. A later claim starts the lane's next job instead.
             self._postponed.append((time.monotonic() + _RETRY_S, replace(batch[0], chain=False)))
             return []
         middle = len(batch) // 2

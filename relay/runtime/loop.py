@@ -31,7 +31,8 @@ class Loop:
         self._woken = asyncio.Event()
         self._stopping = False
         self._pause_s = 0.0
-        # When the next step should begin, and when the next successful one should: the same until a step fails.
+        # When the next step should begin, and when the next successful step should begin. The two times differ
+        # only after a step has failed.
         self._next_s = self._next_success_s = time.monotonic()
 
     @property
@@ -52,7 +53,7 @@ class Loop:
             self._next_success_s = min(self._next_success_s, self._next_s)
 
     def stop(self) -> None:
-        """Ends the loop after the current step: a statement that is cut off leaves its outcome unknown."""
+        """Ends the loop. The current step may finish, since the outcome of a statement that is cut off is unknown."""
         self._stopping = True
         self._woken.set()
 
@@ -115,7 +116,7 @@ class Loop:
         return self._next_pause_s()
 
     def _is_new(self, fault: Fault, why: str) -> bool:
-        """Records a fault; returns whether the last step did not have it, so that each fault is logged once."""
+        """Records a fault, and returns whether it is new since the last step. Only a new fault is logged."""
         is_new = self.fault is None or self.fault[0] != fault
         self.fault = fault, why
         if is_new:

@@ -30,8 +30,8 @@ Compare = Callable[[Sequence[Destination], AbstractSet[str]], Awaitable[None]]
 class Reloader:
     """Keeps the configuration in use the same as the one on disk.
 
-    `compare` logs where the registry differs from newly applied destinations; its second argument names the skipped
-    ones.
+    `compare` is called with the destinations of a newly applied configuration, and with the names of those that were
+    skipped. It logs where the registry differs from them.
     """
 
     def __init__(self, configuration: Configuration, *, replica: Replica, sender: Sender, compare: Compare) -> None:
@@ -80,12 +80,15 @@ class Reloader:
         if changed or requested or self._refused_why:
             restart = needs_restart(self._started_with, wanted.settings)
             event(logging.INFO, "configuration_read", changed=changed, needs_restart=restart)
-            # After the event, which a higher log level would suppress.
+            # The log level changes only after the event is logged, since a higher level would suppress the event.
             configure_logging(usable.log.level, usable.log.format)
         self._refused_why, self._replica.outdated = None, False
 
     async def _renew_secrets(self) -> None:
-        """Reads the secrets of the configuration in use again: tokens expire, even if the one on disk is invalid."""
+        """Reads the secrets of the configuration in use again.
+
+        Tokens expire, so they must be renewed even while the configuration on disk is invalid.
+        """
         settings, before = self._configuration.settings, self._configuration.destinations
         with contextlib.suppress(ConfigError):
             after = await asyncio.to_thread(renewed, settings, before)

@@ -64,11 +64,11 @@ class Replica:
         self._group = asyncio.TaskGroup()
         self._stop_requested = asyncio.Event()
         self._tally = Tally(each.name for each in destinations)
-        #: `max_attempts` of each destination, by name.
+        #: The destinations that it serves, by name.
         self.destinations = {each.name: each for each in destinations}
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
-        #: Whether the configuration on disk is refused, so that the previous one stays in use.
+        #: Whether the configuration on disk was refused. The previous one then stays in use.
         self.outdated = False
         #: How many destinations it serves.
         self.serves = len(destinations)
@@ -220,12 +220,16 @@ class Replica:
     async def _claim(self) -> None:
         """Runs the loops claim and beat; after that, tells the others that this replica starts no more jobs."""
         await asyncio.gather(self.loops["claim"].run(), self.loops["beat"].run())
-        # A row that cannot be deleted expires, and so does a flag that cannot be lowered.
+        # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):
             await self._fleet.leave(idle=bool(self._flag.raised))
 
     def _on_notify(self, payload: str) -> None:
-        """Handles a NOTIFY: of a destination, of none, or with a space, which no destination's name has."""
+        """Passes a NOTIFY on to the loop that it is meant for.
+
+        The payload is usually the name of a destination, or empty, and goes to the claimer. No destination has a space
+        in its name, so a payload with a space is a command: "resume now" wakes the beat, and "replay now" the replay.
+        """
         if " " in payload:
             self.wake("beat" if payload == "resume now" else "replay")
         else:

@@ -95,7 +95,7 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
                 traces=traces is not None,
             )
             await replica.run()
-            # Before the connections are closed, which takes seconds if the database is silent.
+            # This comes first, because closing the connections takes seconds if the database is silent.
             await asyncio.gather(*(each.close() for each in (traces, metrics) if each is not None))
     event(logging.INFO, "replica_stopped", replica=locked_by)
 
@@ -197,7 +197,7 @@ def reload_on_change(replica: Replica, sender: Sender, database: Database, confi
 
     reloader = Reloader(configuration, replica=replica, sender=sender, compare=compare)
     loop = Loop("reload", reloader.step, random.Random())
-    # Replaced, not changed: another thread may be reading the old dictionary.
+    # The dictionary is replaced and not changed, because another thread may be reading the old one.
     replica.loops = {**replica.loops, loop.name: loop}
 
     def reload() -> None:
@@ -208,7 +208,7 @@ def reload_on_change(replica: Replica, sender: Sender, database: Database, confi
 
 
 async def _check_registry(database: Database, destinations: Sequence[Destination], skipped: AbstractSet[str]) -> None:
-    """Logs where the registry differs from the configuration, and if that has no destination.
+    """Logs where the registry differs from the configuration. Also logs if the configuration has no destination.
 
     Only `relay sync` changes the registry.
     """

@@ -1,4 +1,4 @@
-"""Stops a replica: first no new jobs, then the end of the open requests, then the last outcomes.
+"""Stops a replica: it starts no more jobs, waits for the open requests, and then writes the last outcomes.
 
 Every wait has a limit, so that a silent database leaves time for the steps after it.
 """
@@ -39,7 +39,7 @@ async def stop(
     `sample` writes the last attempts to outbox.traffic.
     """
     began_s = time.monotonic()
-    # Leases are renewed and outcomes written to the end.
+    # The loops that renew leases and write outcomes keep running until the end.
     for name in loops.keys() - {"settle", "renew"}:
         loops[name].stop()
     if "listen" in tasks:

@@ -84,7 +84,7 @@ class Watchdog:
             if self._nothing_to_write.wait(deadline_s - time.monotonic()):
                 time.sleep(max(0.0, min(_EXIT_S, deadline_s - time.monotonic())))
             else:
-                # In a thread of its own, since the log may be what hangs.
+                # The event is logged in a thread of its own, since the log may be what hangs.
                 report = threading.Thread(target=self._report, daemon=True)
                 report.start()
                 report.join(_LOG_S)
