@@ -62,12 +62,15 @@ def test_every_event_has_a_literal_name() -> None:
 
 
 def test_the_page_has_every_column_of_status_in_order(
-    migrated: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # Without a destination, the command prints a sentence instead of the table.
+    with psycopg.connect(database) as connection:
+        connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.paid}')")
     monkeypatch.chdir(tmp_path)
     for name in [name for name in os.environ if name.startswith("RELAY_")]:
         monkeypatch.delenv(name)
-    done = CliRunner().invoke(main, ["status"], env={"RELAY_DATABASE_DSN": migrated})
+    done = CliRunner().invoke(main, ["status"], env={"RELAY_DATABASE_DSN": database})
     assert done.exit_code == 0, done.output
     columns = [code for row in table(PAGE, "column") for code in inline_code(row[0])]
     # Two spaces or more separate the columns; a heading may have several words.
