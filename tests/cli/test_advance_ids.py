@@ -61,7 +61,7 @@ async def test_a_receiver_that_drops_older_events_gets_new_ones_after_each_resto
     backup = await insert()
     await reserve(connection)
     assert await processed(await insert())
-    command = snippet("docs/operate/runbook.md", "sh advance").split(maxsplit=3)[1:]
+    command = snippet("docs/operate/backup.md", "sh advance").split(maxsplit=3)[1:]
     for _ in range(2):
         await restore(connection, backup)
         assert not await processed(await insert())

@@ -1,4 +1,4 @@
-"""The runbook in docs/operate/runbook.md: every command is typed, and prints what the page says."""
+"""The runbook and its five incidents: every command is typed, and prints what the page says."""
 
 import asyncio
 import re
@@ -13,6 +13,7 @@ from tests.cli.conftest import DEAD, Connection, Insert, Relay, fail
 from tests.docs.pages import inline_code, table, text
 
 PAGE = "docs/operate/runbook.md"
+INCIDENTS = "docs/operate/incidents.md"
 BACKOFF = {"attempts": "3", "claims": "3", "run_at": "now() + interval '5 h'"}
 DIED = {**DEAD, "finished_at": "now()"}
 REPLICA = """
@@ -65,8 +66,7 @@ async def test_every_symptom_has_a_command_that_shows_it(relay: Relay, connectio
 
 def incidents() -> list[tuple[str, list[str], list[str]]]:
     """Returns the title of each incident, and its commands up to the cause and for the repair."""
-    section = text(PAGE).partition("## Five incidents")[2].partition("\n## ")[0]
-    found = re.findall(r"^\*\*(.+?)\*\*.*?```sh\n(.*?)```$", section, re.DOTALL | re.MULTILINE)
+    found = re.findall(r"^## (.+?)$.*?```sh\n(.*?)```$", text(INCIDENTS), re.DOTALL | re.MULTILINE)
     halves = [(title, block.partition("# repair\n")) for title, block in found]
     return [(title, cause.splitlines(), repair.splitlines()) for title, (cause, _, repair) in halves]
 

@@ -1,4 +1,4 @@
-"""The operators' page: its events and columns are the code's, its statements run, its roles may do what it says."""
+"""The operators' pages: their events and columns are the code's, their statements run, their grants suffice."""
 
 import ast
 import asyncio
@@ -27,7 +27,12 @@ from tests.harness.postgres import Postgres
 from tests.majors import binaries
 from tests.schema.restored import dump, restore
 
-PAGE = "docs/operate/runbook.md"
+BACKUP = "docs/operate/backup.md"
+DATABASE = "docs/deploy/database.md"
+FAILOVER = "docs/operate/failover.md"
+LOG = "docs/reference/log.md"
+RUNBOOK = "docs/operate/runbook.md"
+STATUS = "docs/operate/status.md"
 
 
 def _events() -> set[tuple[str, str]]:
@@ -43,7 +48,7 @@ def _events() -> set[tuple[str, str]]:
 
 
 def test_the_page_lists_exactly_the_events_of_the_code() -> None:
-    rows = [(row[0].strip("`"), row[1]) for row in table(PAGE, "event")]
+    rows = [(row[0].strip("`"), row[1]) for row in table(LOG, "event")]
     assert len(rows) == len(set(rows))
     assert set(rows) == _events()
 
@@ -72,7 +77,7 @@ def test_the_page_has_every_column_of_status_in_order(
         monkeypatch.delenv(name)
     done = CliRunner().invoke(main, ["status"], env={"RELAY_DATABASE_DSN": database})
     assert done.exit_code == 0, done.output
-    columns = [code for row in table(PAGE, "column") for code in inline_code(row[0])]
+    columns = [code for row in table(STATUS, "column") for code in inline_code(row[0])]
     # Two spaces or more separate the columns; a heading may have several words.
     assert re.split("  +", done.output.splitlines()[0]) == columns
 
@@ -80,14 +85,14 @@ def test_the_page_has_every_column_of_status_in_order(
 async def test_the_query_for_vacuum_runs_as_a_reader(connection: Connection) -> None:
     async with connection.transaction(force_rollback=True):
         await connection.execute("SET LOCAL ROLE outbox_reader")
-        await connection.execute(snippet(PAGE, "sql vacuum").encode())
+        await connection.execute(snippet(RUNBOOK, "sql vacuum").encode())
 
 
 async def test_the_query_for_vacuum_finds_an_open_transaction(connection: Connection, database: str) -> None:
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await other.execute("SELECT 1 FROM outbox.job")
-        cursor = await connection.execute(snippet(PAGE, "sql vacuum").encode())
+        cursor = await connection.execute(snippet(RUNBOOK, "sql vacuum").encode())
         assert f"session {other.info.backend_pid}" in [row[0] for row in await cursor.fetchall()]
 
 
@@ -96,7 +101,7 @@ async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Co
     async with connection.transaction(force_rollback=True):
         for role in ("shop", "relay", "support"):
             await connection.execute(f"CREATE ROLE {role} LOGIN".encode())
-        await connection.execute(snippet(PAGE, "sql grants").encode())
+        await connection.execute(snippet(DATABASE, "sql grants").encode())
 
         await connection.execute("SET LOCAL ROLE shop")
         await connection.execute(insert)
@@ -124,27 +129,34 @@ async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Co
 def test_the_roles_of_the_page_are_those_of_the_migration() -> None:
     wanted = re.search(r"ARRAY\[(.*?)\]", text("schema/0005_roles.sql"))
     assert wanted is not None
-    created = re.findall(r"CREATE ROLE (\w+) NOLOGIN;", snippet(PAGE, "sql roles"))
+    created = re.findall(r"CREATE ROLE (\w+) NOLOGIN;", snippet(DATABASE, "sql roles"))
     assert created == re.findall(r"'(\w+)'", wanted[1])
 
 
 def test_the_connection_string_for_tls_is_one_that_libpq_reads(tmp_path: Path) -> None:
-    secure, _ = blocks(PAGE, "yaml")
+    secure, _ = blocks(DATABASE, "yaml")
     (tmp_path / "relay.yaml").write_text(secure)
     parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
     assert (parts["sslmode"], parts["host"], parts["sslkey"]) == ("verify-full", "db.example", "/etc/relay/client.key")
 
 
 def test_the_configuration_for_a_pooler_loads(tmp_path: Path) -> None:
-    _, pooler = blocks(PAGE, "yaml")
+    _, pooler = blocks(DATABASE, "yaml")
     (tmp_path / "relay.yaml").write_text(pooler)
     database = load(tmp_path / "relay.yaml", {}).database
     assert (database.prepared_statements, database.listen_dsn is None) == (False, False)
 
 
+def test_the_configuration_for_a_failover_asks_for_the_primary_among_several_hosts(tmp_path: Path) -> None:
+    [several] = blocks(FAILOVER, "yaml")
+    (tmp_path / "relay.yaml").write_text(several)
+    parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
+    assert (parts["host"], parts["target_session_attrs"]) == ("one.example,two.example", "read-write")
+
+
 async def test_a_relay_works_under_the_policies_of_the_page(connection: Connection) -> None:
     async with connection.transaction(force_rollback=True):
-        await connection.execute(snippet(PAGE, "sql policies").encode())
+        await connection.execute(snippet(DATABASE, "sql policies").encode())
         await connection.execute("SET LOCAL ROLE outbox_producer")
         await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}') RETURNING id")
         with pytest.raises(psycopg.errors.InsufficientPrivilege):
@@ -180,7 +192,7 @@ async def test_after_logical_replication_new_jobs_have_higher_ids(
     old, new = blue.create_database("app"), green.create_database("app")
     await migrate(old)
     with psycopg.connect(green.dsn(), autocommit=True) as owner:
-        owner.execute(snippet(PAGE, "sql roles").encode())
+        owner.execute(snippet(DATABASE, "sql roles").encode())
     dump(blue, old, tmp_path / "schema", "--schema-only")
     restore(green, tmp_path / "schema", new)
     insert = (
@@ -189,8 +201,8 @@ async def test_after_logical_replication_new_jobs_have_higher_ids(
     with psycopg.connect(old, autocommit=True) as before, psycopg.connect(new, autocommit=True) as after:
         for _ in range(3):
             before.execute(insert)
-        before.execute(snippet(PAGE, "sql publication").encode())
-        subscription = snippet(PAGE, "sql subscription")
+        before.execute(snippet(BACKUP, "sql publication").encode())
+        subscription = snippet(BACKUP, "sql subscription")
         assert "host=old.example dbname=app user=replicator" in subscription
         after.execute(subscription.replace("host=old.example dbname=app user=replicator", make_conninfo(old)).encode())
         before.execute(insert)

@@ -162,7 +162,7 @@ def test_every_alert_is_tested_here() -> None:
 
 
 def test_the_operators_page_lists_exactly_the_alerts() -> None:
-    rows = [(*inline_code(row[0]), row[1]) for row in table("docs/operate/runbook.md", "alert")]
+    rows = [(*inline_code(row[0]), row[1]) for row in table("docs/operate/alerts.md", "alert")]
     assert rows == [(name, rule["labels"]["severity"]) for name, rule in alerts().items()]
 
 

@@ -1,4 +1,4 @@
-# The alerts of the relay. docs/operate/runbook.md says for each one what it means and what to do.
+# The alerts of the relay. docs/operate/alerts.md says for each one what it means and what to do.
 # Every replica reports the same sampled gauges, so the rules take their maximum; they add up counters. Several relays
 # may share a Prometheus, and namespace and job identify them, so every rule keeps both labels.
 groups:
