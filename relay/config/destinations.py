@@ -141,7 +141,7 @@ class Signature(Section):
 
     preset: Literal["github", "shopify", "slack", "stripe"] | None = None
     """Signs as this service does. It sets all keys below except `secret`; write only those that differ. `github`
-    and `shopify` also add the headers that their middleware requires (docs/receive/requests.md)."""
+    and `shopify` also add the headers that their middleware requires (docs/receive/signatures.md)."""
     secret: Reference
     """The key of the HMAC, as text."""
     header: HeaderName

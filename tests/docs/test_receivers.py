@@ -1,4 +1,4 @@
-"""The receivers' page: its table of headers is what arrives, and its snippets do what they say."""
+"""The receivers' pages: the table of headers is what arrives, and the snippets that verify do what they say."""
 
 import base64
 import json
@@ -20,7 +20,8 @@ from relay.rules.signing import public_key, secret_bytes, signing_key
 from tests.docs.pages import inline_code, snippet, table, text
 from tests.docs.wire import JOB, deliver
 
-PAGE = "docs/receive/requests.md"
+PAGE = "docs/receive/README.md"
+SIGNATURES = "docs/receive/signatures.md"
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()
 OTHER = "whsec_" + base64.b64encode(b"another secret of thirty-two byte").decode()
 DESTINATION = Destination("billing", "https://billing.example/hooks", secrets=(secret_bytes(SECRET),))
@@ -30,7 +31,7 @@ Verified = Callable[[list[str], dict[str, str], bytes], bool]
 
 def _python(name: str) -> Verified:
     names: dict[str, Any] = {}
-    exec(snippet(PAGE, name), names)  # noqa: S102 - the page is ours
+    exec(snippet(SIGNATURES, name), names)  # noqa: S102 - the page is ours
     found: Verified = names["verified"]
     return found
 
@@ -41,7 +42,7 @@ def _javascript(tmp_path: Path) -> Verified:
         pytest.skip("node is not installed")
     module = tmp_path / "verified.mjs"
     # No built-in fetches anything here: the module has nothing but node:crypto.
-    module.write_text(snippet(PAGE, "javascript"))
+    module.write_text(snippet(SIGNATURES, "javascript"))
     program = (
         f"import {{ verified }} from {json.dumps(module.as_uri())};"
         "import { readFileSync } from 'node:fs';"
@@ -113,10 +114,8 @@ def test_a_delivery_without_a_signature_is_refused(verified: Verified) -> None:
     assert verified([SECRET], _signed(destination=replace(DESTINATION, secrets=())), JOB.body) is False
 
 
-@pytest.mark.parametrize("name", ["python by hand", "javascript"])
-def test_a_body_that_is_not_text_verifies_without_the_library(tmp_path: Path, name: str) -> None:
+def test_a_body_that_is_not_text_verifies(verified: Verified) -> None:
     binary = replace(JOB, body=bytes(range(256)))
-    verified = _javascript(tmp_path) if name == "javascript" else _python(name)
     assert verified([SECRET], _signed(binary), binary.body) is True
 
 
