@@ -94,7 +94,7 @@ def test_php(shop: str, shop_owner: str, tmp_path: Path) -> None:
 
 
 async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
-    [migration] = blocks("docs/deploy/migrations.md", "ruby")
+    [migration] = blocks("schema/README.md", "ruby")
     (tmp_path / "outbox.sql").write_text(script())
     (tmp_path / "outbox.rb").write_text(migration)
     shutil.copy(DRIVERS / "migrate.rb", tmp_path)

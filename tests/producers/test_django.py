@@ -95,7 +95,7 @@ def test_an_inner_block_rolls_back_the_order_and_its_job(shop_owner: str, page: 
 async def test_django_migrates(fresh: str, tmp_path: Path) -> None:
     (tmp_path / "outbox.sql").write_text(script())
     page: dict[str, Any] = {"__file__": str(tmp_path / "0001_outbox.py"), "__name__": "0001_outbox"}
-    exec(snippet("docs/deploy/migrations.md", "django"), page)  # noqa: S102
+    exec(snippet("schema/README.md", "django"), page)  # noqa: S102
     # Django refuses synchronous calls in a thread with a running event loop.
     await asyncio.to_thread(apply, page["Migration"])
     assert (await compare(fresh)).verdict == "same"

@@ -73,12 +73,10 @@ async def test_alembic_applies_it_and_leaves_it_alone(
     parts = conninfo_to_dict(new_database)
     engine = create_engine(f"postgresql+psycopg://postgres@{parts['host']}:{parts['port']}/{parts['dbname']}")
     (tmp_path / "outbox.sql").write_text(everything)
-    [include_name] = [
-        code for code in inline_code(page("docs/deploy/migrations.md")) if code.startswith("include_name=")
-    ]
+    [include_name] = [code for code in inline_code(page("schema/README.md")) if code.startswith("include_name=")]
     with engine.begin() as connection:
         revision: dict[str, Any] = {"__file__": str(tmp_path / "revision.py")}
-        exec(snippet("docs/deploy/migrations.md", "alembic"), revision)  # noqa: S102
+        exec(snippet("schema/README.md", "alembic"), revision)  # noqa: S102
         with Operations.context(MigrationContext.configure(connection)):
             revision["upgrade"]()
         options = eval(f"dict({include_name})")  # noqa: S307

@@ -60,7 +60,7 @@ _SQLALCHEMY: LiteralString = (
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One event. The fields are the columns described in `schema/README.md`, and None is NULL.
+    """One event. The fields are the columns described in `docs/produce/contract.md`, and None is NULL.
 
     `payload` is JSON text, which is stored and sent unchanged. If neither `traceparent` nor `tracestate` is given, both
     are taken from OpenTelemetry's current span, if there is one when the statement is built.

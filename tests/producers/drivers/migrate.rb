@@ -1,4 +1,4 @@
-# Applies outbox.rb, the migration of docs/deploy/migrations.md.
+# Applies outbox.rb, the migration of schema/README.md.
 require "active_record"
 require_relative "outbox"
 

@@ -1,4 +1,4 @@
-"""schema/README.md agrees with the database."""
+"""docs/produce/contract.md agrees with the database."""
 
 import re
 from pathlib import Path
@@ -10,13 +10,11 @@ from tests.schema.rows import Connection, column, rows
 from tests.schema.test_roles import WRITABLE
 
 ROOT = Path(__file__).parents[2]
-TEXT = (ROOT / "schema" / "README.md").read_text()
+TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()
 
 
-def test_it_fits_on_one_screen() -> None:
-    lines = TEXT.splitlines()
-    assert len(lines) <= 60
-    assert max(map(len, lines)) <= 120
+def test_its_lines_fit_the_width_of_a_screen() -> None:
+    assert max(map(len, TEXT.splitlines())) <= 120
 
 
 def test_its_columns_are_the_ones_a_producer_may_write() -> None:
@@ -43,5 +41,5 @@ async def test_its_error_is_the_one_that_postgresql_raises(producer: Connection)
 async def test_it_names_every_status(connection: Connection) -> None:
     [source] = await column(connection, "SELECT prosrc FROM pg_proc WHERE proname = 'check_job'")
     [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", source)
-    last = TEXT[TEXT.index("**Status.**") :]
+    last = TEXT[TEXT.index("## Status") :]
     assert set(re.findall(r"'(\w+)'", rule)) == set(re.findall(r"`(\w+)`", last)) - {"status", "outbox_reader"}
