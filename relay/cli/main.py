@@ -188,7 +188,7 @@ def demo(seconds: int, as_json: bool) -> None:
 
         sys.exit(run_demo(seconds, as_json))
     except ImportError as error:
-        fail(RelayError(f"the demo needs more packages: pip install 'outbox-relay[demo]' ({error})"))
+        fail(RelayError(f"the demo needs more packages: run pip install '.[demo]' in a clone of the relay ({error})"))
     except RelayError as error:
         fail(error)
 

@@ -133,7 +133,7 @@ def _exporter(signal: Signal) -> Any:
         try:
             import_module(package)
         except ImportError as error:
-            advice = "exporting by OTLP over grpc needs an extra: pip install 'outbox-relay[grpc]'"
+            advice = "exporting by OTLP over grpc needs an extra: run pip install '.[grpc]' in a clone of the relay"
             raise ConfigError(f"{advice} ({error})") from error
     # The exporter for gRPC would refuse `none` in the variable.
     compression = _COMPRESSIONS[variables.option(signal, "COMPRESSION") or "none"]

@@ -128,5 +128,5 @@ def test_a_missing_extra_is_a_configuration_error(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("OTEL_TRACES_EXPORTER", "otlp")
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.grpc", None)
-    with pytest.raises(ConfigError, match=r"pip install 'outbox-relay\[grpc\]'"):
+    with pytest.raises(ConfigError, match=r"pip install '\.\[grpc\]' in a clone"):
         otlp.traces("one")
