@@ -22,7 +22,7 @@ FROM python
 ARG VERSION=unknown
 ARG REVISION=unknown
 ARG CREATED=unknown
-ARG SOURCE=https://github.com/OWNER/outbox-relay
+ARG SOURCE=unknown
 LABEL org.opencontainers.image.title="outbox-relay" \
       org.opencontainers.image.description="Delivers jobs from PostgreSQL to webhooks: signed, retried, in order" \
       org.opencontainers.image.authors="The outbox relay authors" \

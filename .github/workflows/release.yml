@@ -10,6 +10,7 @@ permissions:
 
 env:
   VERSION: ${{ github.ref_name }}
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
   # Host and owner of an OCI registry, to which this repository's token may push.
   REGISTRY: ${{ vars.REGISTRY }}
 
@@ -22,9 +23,10 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with: {python-version: "3.13"}
-      - name: Refuse placeholders
-        run: "! git grep -nE '(OWNER)/outbox-relay|outbox-relay[.](example)'"
-      - run: make wheel site
+      # The site is built first, because it needs the README with its relative links.
+      - run: make site
+      - run: python3 .github/addresses.py "$REPOSITORY_URL" "$VERSION"
+      - run: make wheel
       - name: Refuse a tag that is not the version
         run: test -e "dist/outbox_relay-${VERSION#v}-py3-none-any.whl"
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
@@ -67,10 +69,11 @@ jobs:
           docker buildx build . --push --platform linux/amd64,linux/arm64 --sbom=true --provenance=mode=max
           --tag "$REGISTRY/outbox-relay:${VERSION#v}"
           --build-arg "VERSION=${VERSION#v}" --build-arg "REVISION=$GITHUB_SHA"
-          --build-arg "SOURCE=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+          --build-arg "SOURCE=$REPOSITORY_URL"
           --build-arg "CREATED=$(date --utc +%Y-%m-%dT%H:%M:%SZ)"
       - name: Push the chart
         run: |
+          python3 .github/addresses.py "$REPOSITORY_URL" "$VERSION"
           helm package charts/relay
           helm push "relay-${VERSION#v}.tgz" "oci://$REGISTRY/charts"
 

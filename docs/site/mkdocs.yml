@@ -1,7 +1,7 @@
 # The site of `make site`. Its pages are the repository's own, at their own paths, so that links work in both places.
 site_name: Outbox relay
 site_description: Delivers jobs from PostgreSQL to webhooks, in order for each entity
-repo_url: https://github.com/OWNER/outbox-relay
+repo_url: !ENV REPOSITORY_URL # set by the release workflow
 edit_uri: edit/main/
 copyright: Apache-2.0
 docs_dir: ../images # pages.py replaces its files

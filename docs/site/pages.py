@@ -14,6 +14,8 @@ PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "charts/*/*.
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
     """Replaces each folder in the navigation by its pages, README.md first."""
     config.nav = _expand(config.nav or [])
+    if not config.repo_url:  # only the release workflow knows the repository's address
+        config.edit_uri = None
     return config
 
 

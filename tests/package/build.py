@@ -22,3 +22,10 @@ def build(sources: Path, folder: Path) -> Built:
     done = subprocess.run(argv, cwd=sources, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return Built(next(folder.glob("*.whl")), next(folder.glob("*.tar.gz")))
+
+
+def unpack(built: Built, folder: Path) -> Path:
+    """Unpacks the sdist into an empty folder, and returns the root of its sources."""
+    # Not tarfile: Python 3.11.2 lacks its `filter`, without which 3.12 warns.
+    subprocess.run(["tar", "-xf", str(built.sdist), "-C", str(folder)], check=True)
+    return next(folder.iterdir())

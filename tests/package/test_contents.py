@@ -1,7 +1,6 @@
 """The contents of the wheel, the sdist and the requirements files."""
 
 import re
-import subprocess
 import tarfile
 import zipfile
 from collections import defaultdict
@@ -13,7 +12,7 @@ import pytest
 
 from relay import __version__
 from relay.database.migration import migrations
-from tests.package.build import ROOT, Built, build
+from tests.package.build import ROOT, Built, build, unpack
 
 MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
 STATEMENTS = {path.name for path in (ROOT / "relay/database/sql").iterdir()}
@@ -58,16 +57,15 @@ def test_the_sdist_can_be_built_and_tested(built: Built) -> None:
 
 
 def test_the_sdist_builds_the_same_wheel(built: Built, tmp_path: Path) -> None:
-    # Not tarfile: Python 3.11.2 lacks its `filter`, without which 3.12 warns.
-    subprocess.run(["tar", "-xf", str(built.sdist), "-C", str(tmp_path)], check=True)
-    again = build(next(tmp_path.iterdir()), tmp_path / "dist")
+    again = build(unpack(built, tmp_path), tmp_path / "dist")
     assert again.wheel.read_bytes() == built.wheel.read_bytes()
 
 
 def test_no_link_of_the_package_page_is_relative(built: Built) -> None:
     page = re.sub(r"^```.*?^```$", "", str(metadata(built).get_payload()), flags=re.DOTALL | re.MULTILINE)
     links = re.findall(r"\]\(([^)]+)\)", page)
-    assert len(links) > 10
+    # test_repository.py checks the page of a release, which keeps its links.
+    assert "Getting started" in page
     assert [link for link in links if not link.startswith("https://")] == []
 
 
