@@ -227,7 +227,7 @@ autoscaling:
   # -- How fast it scales, as in `autoscaling/v2`.
   behavior: {}
   keda:
-    # -- Whether KEDA 2 scales by how long jobs wait, as well as by CPU (docs/deploy/kubernetes.md).
+    # -- Whether KEDA 2 scales by how long jobs wait, as well as by CPU (docs/deploy/chart-examples.md).
     enabled: false
     # -- Another pod for each so many seconds that the oldest due job waits.
     waitPerPodSeconds: 10

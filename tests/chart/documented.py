@@ -1,4 +1,4 @@
-"""`make chart-test`: what docs/deploy/kubernetes.md says to type works."""
+"""`make chart-test`: what the pages on Kubernetes say to type works."""
 
 import functools
 import operator
@@ -18,12 +18,13 @@ from tests.docs.pages import snippet, text
 from tests.harness.postgres import Postgres
 
 PAGE = "docs/deploy/kubernetes.md"
-EXAMPLES = re.findall(r"<!-- test: (values \w+) -->", text(PAGE))
+VALUES = "docs/deploy/chart-examples.md"
+EXAMPLES = [(page, name) for page in (PAGE, VALUES) for name in re.findall(r"<!-- test: (values \w+) -->", text(page))]
 
 
-@pytest.mark.parametrize("example", EXAMPLES)
-def test_every_example_of_values_is_taken(engine: Engine, example: str) -> None:
-    values = yaml.safe_load(snippet(PAGE, example))
+@pytest.mark.parametrize(("page", "example"), EXAMPLES)
+def test_every_example_of_values_is_taken(engine: Engine, page: str, example: str) -> None:
+    values = yaml.safe_load(snippet(page, example))
     assert engine.lint(values) == []
     assert engine.render(values)
 
@@ -60,7 +61,7 @@ async def test_the_roles_are_enough_to_install(tmp_path: Path) -> None:
 
 
 def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:
-    rendered = engine.render(yaml.safe_load(snippet(PAGE, "values monitoring")))
+    rendered = engine.render(yaml.safe_load(snippet(VALUES, "values monitoring")))
     alerts, dashboards = one(rendered, "PrometheusRule"), one(rendered, "ConfigMap", "relay-dashboards")
     assert alerts["spec"] == yaml.safe_load((CHART / "rules/relay.yaml").read_text())
     files = {file.name: file.read_text() for file in (CHART / "dashboards").glob("*.json")}
@@ -69,12 +70,12 @@ def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> 
 
 
 def test_the_metric_to_scale_by_is_one_of_the_relays() -> None:
-    assert set(re.findall(r"relay_\w+", text(PAGE))) == {"relay_backlog_age_seconds"}
+    assert set(re.findall(r"relay_\w+", text(PAGE) + text(VALUES))) == {"relay_backlog_age_seconds"}
     assert "relay.backlog.age" in Path(instruments.__file__).read_text()
 
 
 def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
-    rendered = engine.render(yaml.safe_load(snippet(PAGE, "values keda")))
+    rendered = engine.render(yaml.safe_load(snippet(VALUES, "values keda")))
     spec, deployment = one(rendered, "ScaledObject")["spec"], one(rendered, "Deployment")
     assert spec["scaleTargetRef"]["name"] == deployment["metadata"]["name"]
     assert "replicas" not in deployment["spec"]
@@ -85,7 +86,7 @@ def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
 
 
 def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
-    values = yaml.safe_load(snippet(PAGE, "values admin"))
+    values = yaml.safe_load(snippet(VALUES, "values admin"))
     values["config"]["web"]["admin_path"] = "/relay"
     rendered = engine.render(values | {"httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]}})
     assert one(rendered, "Ingress")["spec"]["rules"][0]["http"]["paths"][0]["path"] == "/relay"

@@ -1,4 +1,4 @@
-"""The README's example, played: its configuration, its INSERT, its request."""
+"""The README's INSERT and its request, with the configuration and the commands of the page on installing."""
 
 import asyncio
 import os
@@ -18,11 +18,12 @@ from tests.conftest import Connection
 from tests.docs.pages import ROOT, blocks, text
 from tests.docs.wire import deliver
 
+INSTALLING = "docs/deploy/installing.md"
 SECRET = "whsec_" + "QUJD" * 8
 
 
 def _destination(tmp_path: Path) -> Destination:
-    found = re.search(r"<<'YAML'\n(.*?)^YAML$", text("README.md"), re.DOTALL | re.MULTILINE)
+    found = re.search(r"<<'YAML'\n(.*?)^YAML$", text(INSTALLING), re.DOTALL | re.MULTILINE)
     assert found is not None
     file = tmp_path / "relay.yaml"
     file.write_text(found[1])
@@ -31,7 +32,7 @@ def _destination(tmp_path: Path) -> Destination:
     return destination
 
 
-def test_the_configuration_of_the_readme_loads(tmp_path: Path) -> None:
+def test_the_configuration_for_installing_loads(tmp_path: Path) -> None:
     destination = _destination(tmp_path)
     assert (destination.name, destination.url) == ("billing", "https://billing.example/hooks/outbox")
 
@@ -73,8 +74,8 @@ async def test_the_insert_of_the_readme_causes_its_request(
     Webhook(SECRET).verify(arrived.body, dict(arrived.headers))
 
 
-async def test_the_commands_of_the_readme_work_one_after_the_other(tmp_path: Path, new_database: str) -> None:
-    [console] = re.findall(r"^## Run it\n\n```console\n(.*?)^```$", text("README.md"), re.DOTALL | re.MULTILINE)
+async def test_the_commands_for_installing_work_one_after_the_other(tmp_path: Path, new_database: str) -> None:
+    [console] = blocks(INSTALLING, "console")
     # `make package-test` installs the wheel; the database is this test's own, and a replica runs until it is told.
     typed = re.sub(r"^\$ pip install .*\n", "", console, flags=re.MULTILINE).replace(
         "postgresql://relay:…@db.example/app", new_database

@@ -216,9 +216,10 @@ async def test_the_health_check_fails_where_no_replica_answers(store: Store) -> 
     assert done.code != 0
 
 
-def test_the_docker_command_of_the_readme_runs(store: Store, new_database: str, tmp_path: Path) -> None:
-    [[command]] = [inline_code(cells[1]) for cells in table("README.md", "with") if cells[0] == "Docker"]
-    [configuration] = re.findall(r"<<'YAML'\n(.*?)^YAML$", text("README.md"), re.DOTALL | re.MULTILINE)
+def test_the_documented_docker_command_runs(store: Store, new_database: str, tmp_path: Path) -> None:
+    page = "docs/deploy/installing.md"
+    [[command]] = [inline_code(cells[1]) for cells in table(page, "with") if cells[0] == "Docker"]
+    [configuration] = re.findall(r"<<'YAML'\n(.*?)^YAML$", text(page), re.DOTALL | re.MULTILINE)
     (tmp_path / "relay.yaml").write_text(configuration)
     tmp_path.chmod(0o755)
     podman = shlex.join(store.argv("run", "--rm", *HARDENED))

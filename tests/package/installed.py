@@ -18,7 +18,7 @@ import pytest
 
 from relay import __version__
 from tests.docs.pages import inline_code, table
-from tests.package.build import ROOT, Built
+from tests.package.build import ROOT, Built, unpack
 from tests.pythons import pythons
 
 pytestmark = pytest.mark.timeout(400)
@@ -108,27 +108,25 @@ def test_the_stand_runs_without_make(installed: Installed) -> None:
 
 
 def typed(way: str) -> str:
-    """Returns the first command in the row `way` of the README's table, with `--version` in place of `run`."""
-    [row] = [cells for cells in table("README.md", "with") if cells[0] == way]
+    """Returns the first command in the row `way` of the page's table, with `--version` in place of `run`."""
+    [row] = [cells for cells in table("docs/deploy/installing.md", "with") if cells[0] == way]
     return inline_code(row[1])[0].removesuffix(" run") + (" --version" if row[1].startswith("`uvx") else "")
 
 
 @pytest.mark.parametrize(("way", "program"), [("uv", None), ("pipx", "relay")])
 def test_a_tool_of_python_installs_the_relay(built: Built, tmp_path: Path, way: str, program: str | None) -> None:
     uv = Path(sys.executable).parent
-    found = str(built.wheel.parent)  # the package is not published, or an older one is
+    clone = unpack(built, tmp_path)
     environment = {
         **{name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL"))},
         "PATH": f"{tmp_path}/bin:{uv}:{os.environ['PATH']}",
-        "UV_FIND_LINKS": found,
-        "PIP_FIND_LINKS": found,
         "PIPX_HOME": str(tmp_path / "pipx"),
         "PIPX_BIN_DIR": str(tmp_path / "bin"),
     }
     command = f"uvx {typed(way)}" if way == "pipx" else typed(way)
     done = subprocess.run(
         ["bash", "-ec", f"{command}; {program} --version" if program else command],
-        cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=300, check=False,
+        cwd=clone, env=environment, capture_output=True, text=True, timeout=300, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.endswith(f"version {__version__}\n")

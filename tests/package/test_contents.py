@@ -107,7 +107,7 @@ def test_the_installation_page_has_every_dependency(built: Built) -> None:
     page = (ROOT / "docs/deploy/installing.md").read_text()
     dependencies = [each for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each]
     names = {re.split(r"[^\w-]", each, maxsplit=1)[0] for each in dependencies}
-    extras = {f"outbox-relay[{each}]" for each in metadata(built).get_all("Provides-Extra", [])}
+    extras = {f".[{each}]" for each in metadata(built).get_all("Provides-Extra", [])}
     assert {name for name in names | extras if name not in page} == set()
 
 
