@@ -41,6 +41,7 @@ def test_no_file_has_a_placeholder_for_the_repository_or_a_contact() -> None:
 def released(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the sources, into which the release workflow's script has written the repository's address."""
     sources = unpack(built, tmp_path_factory.mktemp("released"))
+    (sources / "PKG-INFO").unlink()  # a checkout has none, and the build would take the README from it
     subprocess.run([sys.executable, ROOT / ".github/addresses.py", REPOSITORY, "v1"], cwd=sources, check=True)
     return sources
 
