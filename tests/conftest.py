@@ -1,6 +1,7 @@
 """One PostgreSQL for each test process, with one migrated database that is emptied before every test."""
 
 import os
+import signal
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
 
@@ -29,6 +30,10 @@ OPTIONS = {
 POOLER = os.environ.get("RELAY_TEST_POOLER")
 
 Connection = psycopg.AsyncConnection[TupleRow]
+
+# A shell starts background commands with SIGINT ignored. The tests' processes would inherit that, and not see a Ctrl-C.
+if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(scope="session")

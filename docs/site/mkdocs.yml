@@ -40,38 +40,24 @@ nav:
   - Start:
       - docs/getting-started.md
       - docs/concepts.md
-      - docs/questions.md
-      - docs/design/compare.md
-      - docs/produce/moving.md
-  - Write jobs:
-      - schema/README.md
+  - Produce:
       - docs/produce/
-  - Receive jobs:
-      - docs/receive/requests.md
+  - Receive:
       - docs/receive/
-      - docs/receive/deduplication.md
-      - docs/produce/testing.md
   - Deploy:
-      - docs/deploy/installing.md
-      - docs/deploy/kubernetes.md
+      - docs/deploy/
+      - schema/README.md
       - charts/relay/README.md
-      - docs/reference/configuration.md
-      - docs/deploy/migrations.md
   - Operate:
-      - docs/operate/runbook.md
-      - docs/reference/cli.md
-      - docs/operate/dashboard.md
-      - docs/operate/events.md
-      - docs/reference/metrics.md
-      - docs/operate/tracing.md
-      - docs/design/performance.md
-      - docs/deploy/several-databases.md
-      - docs/deploy/managed-postgresql.md
+      - docs/operate/
+  - Reference:
+      - docs/reference/
+  - Design:
+      - ARCHITECTURE.md
+      - docs/design/
   - Trust:
-      - docs/design/faults.md
       - docs/stability.md
       - SECURITY.md
       - CHANGELOG.md
   - Contribute:
       - CONTRIBUTING.md
-      - ARCHITECTURE.md

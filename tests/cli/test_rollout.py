@@ -95,7 +95,14 @@ async def test_a_thousand_destinations_are_registered_at_once(
     assert (await relay("sync", "--json")).json["registered"] == []
     write(configured, many.replace("only.77,", "other.77,").replace("  d5:", "  e5:"))
     synced = (await relay("sync", "--retire", "d5", "--json")).json
-    assert synced == {"registered": ["d77", "e5"], "retired": ["d5"], "locked": [], "not_configured": [], "left": []}
+    assert synced == {
+        "registered": ["d77", "e5"],
+        "retired": ["d5"],
+        "locked": [],
+        "not_configured": [],
+        "left": [],
+        "inherited": [],
+    }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other.77', '{}'), ('every.one', '{}')")
     found = await rows(connection, "SELECT topic, count(*), count(DISTINCT destination) FROM outbox.job GROUP BY 1")
     assert sorted(found) == [("every.one", 1000, 1000), ("other.77", 1, 1)]

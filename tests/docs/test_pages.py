@@ -19,6 +19,18 @@ from tests.docs.reference import reference
 PATHS = [page.relative_to(ROOT).as_posix() for page in PAGES]
 # A page of one release speaks of what it had; the others of what there is.
 PRESENT = [path for path in PATHS if path != "CHANGELOG.md"]
+GUIDES = [
+    "README.md",
+    "docs/concepts.md",
+    "docs/reference/log.md",
+    *(f"docs/deploy/{name}.md" for name in ("database", "installing", "rollouts")),
+    *(f"docs/receive/{name}.md" for name in ("README", "connections", "credentials", "developing", "signatures")),
+    *(
+        path
+        for path in PATHS
+        if path.startswith("docs/operate/") and Path(path).stem not in {"dashboard", "events", "tracing"}
+    ),
+]
 
 
 @pytest.mark.parametrize("path", PATHS)
@@ -90,13 +102,9 @@ def test_every_setting_that_the_guides_name_exists() -> None:
     # PostgreSQL's and other people's; the rest has to be a setting, an event or a word of the schema.
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
     schema = "\n".join(file.read_text() for file in (ROOT / "schema").glob("*.sql"))
-    known = (
-        _settings()
-        | foreign
-        | set(ErrorClass)
-        | {row[0].strip("`") for row in table("docs/operate/runbook.md", "event")}
-    )
-    for path in ("README.md", "docs/receive/requests.md", "docs/operate/runbook.md"):
+    events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
+    known = _settings() | foreign | set(ErrorClass) | events
+    for path in GUIDES:
         for code in inline_code(text(path)):
             for word in re.findall(r"^[a-z]+(?:[_.][a-z]+)+(?=$|: )", code):
                 assert word in known or re.search(rf"\b{re.escape(word)}\b", schema), f"{path} names `{word}`"
@@ -141,8 +149,9 @@ def test_the_floors_of_the_page_are_those_that_are_checked() -> None:
         assert max(upper) <= min(lower), f"{upper} above {lower}"
 
 
-def test_every_file_that_architecture_names_exists() -> None:
-    named = [code for code in inline_code(text("ARCHITECTURE.md")) if re.fullmatch(r"[\w/]+(\.py|\.sql|/)", code)]
+@pytest.mark.parametrize("path", ["ARCHITECTURE.md", *(path for path in PATHS if path.startswith("docs/design/"))])
+def test_every_file_that_a_design_page_names_exists(path: str) -> None:
+    named = [code for code in inline_code(text(path)) if re.fullmatch(r"[\w/]+(\.py|\.sql|/)", code)]
     missing = [name for name in named if not ((ROOT / name).exists() or (ROOT / "relay" / name).exists())]
     assert missing == []
 

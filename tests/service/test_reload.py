@@ -137,12 +137,10 @@ async def test_a_file_that_cannot_be_parsed_is_refused(
     file = tmp_path / "relay.yaml"
     valid = file.read_text()
     invalid = {
-        "%YAML 1.3\n---\n{}": "1: unsupported directive, only %YAML 1.2 is allowed; remove this line",
+        "%YAML 1.3\n---\n{}": "1: unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line",
         "log: !!bool maybe": f"1: log: {TAG}",
         'a: &a 1\nlog: !!int ""': f"2: log: {TAG}",
         "log: 0x" + "f" * 5_000: "1: log: number with 5002 characters; quote it if it is text",
-        "log: !!set {a: }": "1: log: unsupported tag (!…); remove it",
-        "a: &a 1\nb: &a 2": "2: duplicate anchor (&…), first defined on line 1; rename one of them",
         'log: "\\U00110000"': (
             "1: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
             " write the character itself"

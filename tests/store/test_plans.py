@@ -26,6 +26,7 @@ SCAN: Parameters = {
     "replay_id": None, "destination": "plain", "topic": None, "entity_key": None, "refused": [], "left": None,
     "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "width": 64,
 }  # fmt: skip
+MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
@@ -191,6 +192,13 @@ CASES = {
         "lanes", {"destinations": list(DESTINATIONS), "walk": 16, "show": 10, "cap": 10, "retired": True}, extra=100
     ),
     "unrouted": given("unrouted", {"cap": 10}),
+    "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
+    "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
+    # Without statistics, it may look up the subscribers for each of the 64 jobs.
+    "merge_missing": given("merge_missing", MERGE, extra=256),
+    "merge_history": given("merge_history", {"destination": "dead", "source": "plain"}),
+    "merge_move": given("merge_move", {**MERGE, "before": 2**62}),
+    "merge_undo": given("merge_undo", MERGE),
     "sequences": given("sequences", {}),
     "show": Case("show", one_of_each),
     "body": Case("body", one_of_each),
