@@ -196,7 +196,7 @@ CASES = {
     "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, it may look up the subscribers for each of the 64 jobs.
     "merge_missing": given("merge_missing", MERGE, extra=256),
-    "merge_history": given("merge_history", {"destination": "dead", "source": "plain"}),
+    "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
     "merge_move": given("merge_move", {**MERGE, "before": 2**62}),
     "merge_undo": given("merge_undo", MERGE),
     "sequences": given("sequences", {}),

@@ -6,9 +6,10 @@
 -- locks   none.
 -- index   destination_pkey; operation_destination; backfill_pkey.
 WITH removed AS (
-    SELECT coalesce(max(o.id), 0) AS id
+    -- Without FILTER, a planner would walk operation_pkey from its end, through the operations of all destinations.
+    SELECT coalesce(max(o.id) FILTER (WHERE o.verb = 'backfill abort' AND NOT o.detail ? 'merge'), 0) AS id
       FROM outbox.operation o
-     WHERE o.destination = %(destination)s AND o.verb = 'backfill abort' AND NOT o.detail ? 'merge'
+     WHERE o.destination = %(destination)s
 ),
 routed AS (
     SELECT least(now(),
