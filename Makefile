@@ -195,7 +195,7 @@ chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED
 	@$(BIN)/python -m tests.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 nightly: ## run the long forms of the checks that .ci/run keeps short; takes some hours
-	$(MAKE) matrix versions package-test sample pages failover tracing transport hanging rate
+	$(MAKE) model matrix versions package-test sample pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/service/test_delivery.py tests/store/test_settle.py'
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) histories COUNT=2000
