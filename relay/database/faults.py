@@ -61,7 +61,7 @@ def raise_if_cancelled() -> None:
         raise asyncio.CancelledError
 
 
-def explained(error: Exception) -> RelayError:
+def explained(error: Exception) -> RelayError:  # noqa: PLR0911 - one for each kind of error
     """Returns the error as a sentence for an operator. Raises it again if it is a bug."""
     text = " ".join(str(error).split())
     match error:
@@ -75,6 +75,8 @@ def explained(error: Exception) -> RelayError:
             )
         case errors.QueryCanceled():
             return DatabaseUnavailableError(f"the database took too long: {text}; see database.statement_timeout_s")
+        case errors.SequenceGeneratorLimitExceeded():
+            return RelayError(error.diag.message_primary or text)
         case psycopg.DataError():
             return RelayError(f"the database refused or returned a value that cannot be used: {text}")
         case _ if isinstance(error, UNAVAILABLE):

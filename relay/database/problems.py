@@ -24,6 +24,8 @@ _SENTENCES = {
     "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}; " + _ONCE,
     "own trigger": "trigger {name} runs before a job is stored, so it can drop the job or one subscriber's copy of it: "
     "DROP TRIGGER {name} ON outbox.{table}; an AFTER trigger can still check or record jobs",
+    "unlogged": "outbox.{table} is unlogged, so a crash or a failover deletes every job: "
+    "ALTER TABLE outbox.{table} SET LOGGED",
     "cascade": "foreign key {name} deletes jobs that were not delivered, together with the row that they refer to: "
     "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}",
     "trigger": "trigger {name} of outbox.{table} does not fire: ALTER TABLE outbox.{table} ENABLE TRIGGER {name}",

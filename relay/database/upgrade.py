@@ -34,13 +34,13 @@ _CORRECTED_BY = {"0021_events": "0033_event_topics"}
 _RECORD = sql.SQL(
     "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
 )
-_NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}")
-# The statements that take a lock for which writers wait. A test compares the result with pg_locks for each migration.
-_LOCKING = re.compile(
-    r"\bALTER TABLE outbox\.(\w+)\b(?! VALIDATE CONSTRAINT)"
-    r"|\b(?:CREATE|REPLACE|DROP) TRIGGER [^;]*?\bON outbox\.(\w+)"
-    r"|\bCREATE (?:UNIQUE )?INDEX (?!CONCURRENTLY)\w+ ON outbox\.(\w+)"
+_NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}")
+# The statements that close a table to writers, and those that close it to readers too. A test compares what they find
+# with pg_locks, for each migration.
+_CLOSES_TO_WRITERS = re.compile(
+    r"\b(?:(?:CREATE|REPLACE) TRIGGER [^;]*?|CREATE (?:UNIQUE )?INDEX (?!CONCURRENTLY)\w+ )ON outbox\.(\w+)"
 )
+_CLOSES_TO_ALL = re.compile(r"\b(?:ALTER TABLE|DROP TRIGGER [^;]*?\bON) outbox\.(\w+)\b(?! VALIDATE CONSTRAINT)")
 
 
 def record(migration: Migration) -> sql.Composed:
@@ -48,20 +48,26 @@ def record(migration: Migration) -> sql.Composed:
     return _RECORD.format(migration.version, migration.name, migration.checksum, migration.old_replicas_may_run)
 
 
-def tables_to_lock(some: Sequence[Migration]) -> set[str]:
-    """Returns the tables that these migrations close to writers. Some of them may not exist yet."""
-    return {"".join(names) for each in some for names in _LOCKING.findall(each.sql.decode())}
+def tables_to_lock(some: Sequence[Migration]) -> tuple[set[str], set[str]]:
+    """Returns the tables that these migrations close to writers, and those among them that they close to readers too.
+
+    Some of the tables may not exist yet.
+    """
+    text = "\n".join(each.sql.decode() for each in some)
+    exclusive = set(_CLOSES_TO_ALL.findall(text))
+    return exclusive | set(_CLOSES_TO_WRITERS.findall(text)), exclusive
 
 
 def locks(some: Sequence[Migration]) -> list[bytes]:
     """Returns the statements that take the locks of these migrations, at the start of their transaction."""
-    tables = tables_to_lock(some)
+    tables, exclusive = tables_to_lock(some)
     if not tables:
         return []
     # Producers read outbox.destination inside their INSERT, so they must be kept out of outbox.job first.
-    if "destination" in tables:
+    if "destination" in exclusive:
         tables.add("job")
-    return [_NAME_TABLES.format(",".join(sorted(tables))).as_bytes(), SQL["lock_tables"]]
+    named = _NAME_TABLES.format(",".join(sorted(tables)), ",".join(sorted(exclusive)))
+    return [named.as_bytes(), SQL["lock_tables"]]
 
 
 def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[Migration]:

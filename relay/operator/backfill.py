@@ -74,7 +74,11 @@ class Backfiller:
             "actor": self._actor,
             "why": why,
         }
-        if await self.state(name) is None:
+        earlier = await self.state(name)
+        if earlier is not None and earlier.ended and not earlier.copied:
+            await self._database.transact(("backfill_forget_empty", {"destination": name}))
+            earlier = None
+        if earlier is None:
             await self._refuse(name, source)
             [[(now,)]] = await self._database.transact(("now", {}))
             since, _ = selection.bounds(now)
@@ -151,8 +155,13 @@ class Backfiller:
         state = await self.state(name)
         if state is None:
             raise RelayError(f"{name} was registered or removed meanwhile; run the command again")
-        if state.ended or state.source != source:
-            raise RelayError(f"{name} {'was' if state.ended else 'is being'} backfilled from {state.source}")
+        if state.ended:
+            raise RelayError(
+                f"{name} was backfilled from {state.source}, and a second backfill would copy the same jobs again; "
+                f"to get more past jobs, backfill a destination of another name with the same URL, and retire {name}"
+            )
+        if state.source != source:
+            raise RelayError(f"{name} is being backfilled from {state.source}")
         if state.aborted:
             raise RelayError(f"the backfill of {name} is being aborted: `relay backfill {name} --abort` ends that")
         return state

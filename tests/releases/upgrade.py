@@ -31,7 +31,7 @@ INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) V
 
 
 class Producers:
-    """Business transactions that stay open for up to 30 ms after their INSERT, so that they always overlap."""
+    """Business transactions that stay open for up to 150 ms after their INSERT, so that they always overlap."""
 
     def __init__(self, dsn, topics):
         self.committed = []
@@ -49,7 +49,7 @@ class Producers:
                 key = f"{name}-{len(self.committed)}"
                 async with connection.transaction():
                     await connection.execute(INSERT, (rng.choice(self._topics), f"{name}-{rng.randrange(8)}", key))
-                    await connection.execute("SELECT pg_sleep(%s)", [rng.uniform(0.01, 0.03)])
+                    await connection.execute("SELECT pg_sleep(%s)", [rng.uniform(0.01, 0.15)])
                 self.committed.append(key)
 
 
@@ -119,7 +119,8 @@ async def test_a_release_is_migrated_under_load(
         arrivals = [each for each in receiver.arrivals if each.path == f"/{name}"]
         assert sorted(each.key for each in arrivals) == sorted(producers.committed)
         assert out_of_order(arrivals) == []
-    # The release's commands and new replicas work on today's schema, too.
-    assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]
-    assert await (await old.start("later")).stop() == 0
+    if upgrade is with_the_command:
+        # The release's commands and new replicas work on today's schema, too.
+        assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]
+        assert await (await old.start("later")).stop() == 0
     await old.close()

@@ -18,6 +18,7 @@ SELECT c.relname FROM pg_locks l JOIN pg_class c ON c.oid = l.relation
  WHERE l.pid = pg_backend_pid()
    AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
 """
+CLOSED_TO_ALL = f"{CLOSED_TO_WRITERS} AND l.mode = 'AccessExclusiveLock'"
 WAITS_FOR = "SELECT count(*) > 0 FROM pg_locks WHERE relation = %s::regclass AND NOT granted"
 
 
@@ -40,8 +41,8 @@ async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advan
             existing = set(await column(connection, TABLES))
             async with connection.transaction():
                 await connection.execute(migration.sql)
-                locked = set(await column(connection, CLOSED_TO_WRITERS))
-            assert tables_to_lock([migration]) & existing == locked & existing, migration.name
+                locked = [set(await column(connection, each)) & existing for each in (CLOSED_TO_WRITERS, CLOSED_TO_ALL)]
+            assert [each & existing for each in tables_to_lock([migration])] == locked, migration.name
 
 
 @both_ways

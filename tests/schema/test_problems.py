@@ -55,6 +55,7 @@ HINDERS = [
 ]
 NOTHING = "CREATE FUNCTION {}() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'"
 DROPS_JOBS = [
+    "ALTER TABLE outbox.job SET UNLOGGED",
     "CREATE UNIQUE INDEX ON outbox.job (idempotency_key)",
     'CREATE UNIQUE INDEX "only once" ON outbox.job (lower(idempotency_key)) INCLUDE (id) WHERE holds_lane',
     "CREATE UNIQUE INDEX ON outbox.job (destination, idempotency_key)",

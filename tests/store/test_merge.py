@@ -104,6 +104,14 @@ async def test_past_jobs_come_before_those_that_wait_since_the_sync(merging: Mer
     assert await merging.deliver() == {"e": ["e1", "e2", "e3", "e4", "e5", "e6"], "f": ["f1"], "g": ["g1"]}
 
 
+async def test_a_backfill_that_copied_nothing_can_be_repeated_with_a_wider_selection(merging: Merging) -> None:
+    await merging.insert("e1")
+    await merging.sync()
+    assert (await merging.run(timedelta(0))).copied == 0
+    assert (await merging.run()).copied == 1
+    assert await merging.deliver() == {"e": ["e1"]}
+
+
 async def test_ids_may_have_gaps_of_any_size(merging: Merging) -> None:
     await merging.insert("e1")
     # As after `relay advance-ids`.

@@ -1,4 +1,6 @@
 -- Takes the locks of a migration before it runs: the tables that the setting `outbox.tables` lists, if they exist.
+-- Only those in `outbox.exclusive_tables` are closed to readers: a claim reads outbox.destination while it waits for
+-- outbox.job, so a needless exclusive lock on both would never be granted beside a busy replica.
 --
 -- A migration that takes its locks one by one deadlocks with producers and claims. And while it has outbox.destination
 -- but not outbox.job, producers reach the routing, whose wait ends in an unrouted job. So outbox.job comes first: once
@@ -9,8 +11,9 @@
 -- The tries end after lock_timeout in all, or after a minute if there is none.
 --
 -- locks   first SHARE UPDATE EXCLUSIVE, which no producer and no replica waits for. Autovacuum gives way only to a
---         request that has waited for deadlock_timeout, so it would outlast every short try. Then ACCESS EXCLUSIVE:
---         400 ms for outbox.job, and 250 ms for all other tables together. The rest of the transaction waits 250 ms.
+--         request that has waited for deadlock_timeout, so it would outlast every short try. Then SHARE ROW
+--         EXCLUSIVE or ACCESS EXCLUSIVE: 400 ms for the first table, and 250 ms for all others together. The rest of
+--         the transaction waits 250 ms.
 -- order   outbox.job, then by name.
 DO $$
 DECLARE
@@ -20,6 +23,9 @@ DECLARE
          WHERE c.relnamespace = pg_catalog.to_regnamespace('outbox')
            AND c.relname = ANY (pg_catalog.string_to_array(pg_catalog.current_setting('outbox.tables', true), ','))
          ORDER BY c.relname <> 'job', c.relname);
+    exclusive regclass[] := ARRAY(
+        SELECT pg_catalog.to_regclass('outbox.' || t.name)
+          FROM pg_catalog.string_to_table(pg_catalog.current_setting('outbox.exclusive_tables', true), ',') AS t (name));
     patience text := coalesce(nullif(pg_catalog.current_setting('lock_timeout'), '0'), '60s');
     give_up_at timestamptz := pg_catalog.clock_timestamp() + patience::interval;
     pause_s double precision := 0.1;
@@ -40,7 +46,8 @@ BEGIN
             FOREACH next_table IN ARRAY tables LOOP
                 wait_ms := greatest(1, 1000 * extract(epoch FROM wait_until - pg_catalog.clock_timestamp()));
                 PERFORM pg_catalog.set_config('lock_timeout', wait_ms::text, true);
-                EXECUTE pg_catalog.format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', next_table);
+                EXECUTE pg_catalog.format('LOCK TABLE %s IN %s EXCLUSIVE MODE', next_table,
+                                          CASE WHEN next_table = ANY (exclusive) THEN 'ACCESS' ELSE 'SHARE ROW' END);
                 IF next_table = tables[1] THEN
                     wait_until := pg_catalog.clock_timestamp() + interval '250 ms';
                 END IF;

@@ -16,7 +16,8 @@ routed AS (
                  (SELECT d.registered_at FROM outbox.destination d WHERE d.name = %(destination)s AND d.topics <> '{}'),
                  (SELECT min(o.at)
                     FROM outbox.operation o
-                   WHERE o.destination = %(destination)s AND o.verb IN ('register', 'backfill') AND o.id > r.id)) AS since
+                   WHERE o.destination = %(destination)s AND o.verb IN ('register', 'backfill')
+                     AND (o.id > r.id) IS TRUE)) AS since
       FROM removed r
 )
 SELECT r.since, EXISTS (SELECT FROM outbox.backfill b WHERE b.destination = %(source)s AND b.ended_at > r.since)

@@ -11,7 +11,7 @@
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   those that stop a replica first.
 WITH relay_table AS (
-    SELECT c.oid, c.relname::text AS name, c.relkind, c.relrowsecurity
+    SELECT c.oid, c.relname::text AS name, c.relkind, c.relpersistence, c.relrowsecurity
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
@@ -61,6 +61,10 @@ addition AS (
      WHERE o.name = 'job' AND t.tgtype & 7 = 7 AND t.tgenabled <> 'D'
        AND NOT (p.pronamespace = to_regnamespace('outbox')
                 AND p.proname IN ('accept_only_defaults', 'normalise', 'refuse', 'reserve_topics', 'route', 'wake'))
+     UNION ALL
+    SELECT 'unlogged', ''
+      FROM relay_table o
+     WHERE o.name = 'job' AND o.relpersistence = 'u'
      UNION ALL
     SELECT 'cascade', quote_ident(k.conname)
       FROM relay_table o
