@@ -202,6 +202,7 @@ nightly: ## run the long forms of the checks that .ci/run keeps short; takes som
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
 	$(MAKE) soak MINUTES=30
 	$(MAKE) fuzz CASES=200000
+	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog
 
 lint: ruff types floors migrations ## run every static check

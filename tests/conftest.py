@@ -1,7 +1,10 @@
 """One PostgreSQL for each test process, with one migrated database that is emptied before every test."""
 
+import contextlib
 import os
 import signal
+import socket
+import sys
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
 
@@ -11,6 +14,7 @@ from psycopg.rows import TupleRow
 
 from relay.database.migrate import migrate
 from relay.demo.sandbox import Sandbox
+from relay.demo.stand import POSTGRES_PORT
 from tests.cli.pgpool import pgpool
 from tests.cli.pooler import pgbouncer
 from tests.harness.postgres import Postgres
@@ -34,6 +38,19 @@ Connection = psycopg.AsyncConnection[TupleRow]
 # A shell starts background commands with SIGINT ignored. The tests' processes would inherit that, and not see a Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Keeps the port of `make stand` free, since Linux may give it to any outgoing connection of the tests.
+
+    A bound socket takes the port out of that choice. It does not listen, so the stand can still bind the port.
+    """
+    if sys.platform == "linux":
+        reserved = socket.socket()
+        config.add_cleanup(reserved.close)
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        with contextlib.suppress(OSError):  # a stand is running
+            reserved.bind(("127.0.0.1", POSTGRES_PORT))
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""The relay beside bare loops, the textbook design and its peers: the table, and the ratios that the gate reads."""
+"""The relay beside bare loops, the textbook design and its peers: the table, and the ratios that gate.py reads."""
 
 import itertools
 import statistics
