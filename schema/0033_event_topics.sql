@@ -28,7 +28,8 @@ CREATE OR REPLACE TRIGGER job_reserve_topics BEFORE INSERT ON outbox.job
     WHEN (starts_with(NEW.topic, 'relay.') AND outbox.is_event_topic(NEW.topic))
     EXECUTE FUNCTION outbox.reserve_topics();
 
--- Who gets a job of this topic, by name. `*` does not include the relay's events.
+-- Who gets a job of this topic, by name. `*` does not include the relay's events. That test is a subquery, so that it
+-- runs once and not for each destination.
 CREATE OR REPLACE FUNCTION outbox.subscribers(topic text) RETURNS text[]
     LANGUAGE plpgsql
     STABLE
@@ -40,8 +41,9 @@ BEGIN
         SELECT d.name
           FROM outbox.destination d
          WHERE d.retired_at IS NULL
-           AND d.topics && (ARRAY[CASE WHEN NOT (starts_with(subscribers.topic, 'relay.')
-                                                 AND outbox.is_event_topic(subscribers.topic)) THEN '*' END,
+           AND d.topics && (ARRAY[(SELECT '*'::text
+                                    WHERE NOT (starts_with(subscribers.topic, 'relay.')
+                                               AND outbox.is_event_topic(subscribers.topic))),
                                   subscribers.topic]
                || ARRAY(SELECT left(subscribers.topic, dot) || '*'
                           FROM generate_series(1, least(length(subscribers.topic), 255)) AS dot
