@@ -28,26 +28,28 @@ CREATE OR REPLACE TRIGGER job_reserve_topics BEFORE INSERT ON outbox.job
     WHEN (starts_with(NEW.topic, 'relay.') AND outbox.is_event_topic(NEW.topic))
     EXECUTE FUNCTION outbox.reserve_topics();
 
--- Who gets a job of this topic, by name. `*` does not include the relay's events. That test is a subquery, so that it
--- runs once and not for each destination.
+-- Who gets a job of this topic, by name. `*` does not include the relay's events. The patterns are a subquery, so that
+-- they are built once and not for each destination.
 CREATE OR REPLACE FUNCTION outbox.subscribers(topic text) RETURNS text[]
     LANGUAGE plpgsql
     STABLE
     SET search_path = pg_catalog, pg_temp
     SET lock_timeout = '250ms'
+    -- The relay's sessions switch bitmap scans off, and destination_topics has no other kind.
+    SET enable_bitmapscan = on
 AS $$
 BEGIN
     RETURN ARRAY(
         SELECT d.name
           FROM outbox.destination d
          WHERE d.retired_at IS NULL
-           AND d.topics && (ARRAY[(SELECT '*'::text
-                                    WHERE NOT (starts_with(subscribers.topic, 'relay.')
-                                               AND outbox.is_event_topic(subscribers.topic))),
-                                  subscribers.topic]
-               || ARRAY(SELECT left(subscribers.topic, dot) || '*'
-                          FROM generate_series(1, least(length(subscribers.topic), 255)) AS dot
-                         WHERE substr(subscribers.topic, dot, 1) = '.'))
+           AND d.topics && (
+               SELECT ARRAY[CASE WHEN NOT (starts_with(subscribers.topic, 'relay.')
+                                           AND outbox.is_event_topic(subscribers.topic)) THEN '*' END,
+                            subscribers.topic]
+                      || ARRAY(SELECT left(subscribers.topic, dot) || '*'
+                                 FROM generate_series(1, least(length(subscribers.topic), 255)) AS dot
+                                WHERE substr(subscribers.topic, dot, 1) = '.'))
          ORDER BY d.name);
 END
 $$;

@@ -50,7 +50,7 @@ async def test_a_wildcard_does_not_include_reserved_topics(connection: Connectio
 async def test_a_look_up_tests_its_topic_once_however_many_destinations_exist(connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1, 100) n")
     async with connection.transaction():
-        await connection.execute("SET LOCAL track_functions = 'pl'; SET LOCAL enable_bitmapscan = off")
+        await connection.execute("SET LOCAL track_functions = 'pl'")
         await connection.execute("SET LOCAL plan_cache_mode = force_generic_plan")
         await connection.execute("SELECT outbox.subscribers('relay.operation')")
         calls = "SELECT calls FROM pg_stat_xact_user_functions WHERE funcname = 'is_event_topic'"
