@@ -35,8 +35,10 @@ async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
                 "SELECT set_config('session_replication_role', %s, false)",
                 ("replica" if kind == "unannounced" else "origin",),
             )
+            # The job can arrive before the INSERT returns, so the arrivals are counted first.
+            arrived = len(receiver.arrivals)
             await connection.execute(INSERT, (f'"{kind} {number}"',))
-            await receiver.wait_for(len(receiver.arrivals) + 1)
+            await receiver.wait_for(arrived + 1)
             await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
             waits_s[kind] += await value(
                 connection,
