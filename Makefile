@@ -64,10 +64,10 @@ demo: $(DEMO) ## run the demo for SECONDS=30; JSON=1 prints a JSON object as the
 	@$(BIN)/relay demo --seconds $(SECONDS) $(if $(JSON),--json)
 
 stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until Ctrl-C; see docs/getting-started.md
-	@$(BIN)/python -m relay.demo.stand
+	@$(BIN)/python -m relay.local.stand
 
 psql: $(DEMO) ## open psql in the database of `make stand`
-	@$(BIN)/python -m relay.demo.stand psql
+	@$(BIN)/python -m relay.local.stand psql
 
 test: $(READY) ## run the core suite; ARGS=tests/rules for a part, RELAY_TEST_POSTGRES=15 for another PostgreSQL
 	@$(BIN)/pytest -n $(WORKERS) $(ARGS)
@@ -217,7 +217,7 @@ floors: $(READY)
 	@$(BIN)/lint-imports
 
 migrations: $(READY)
-	@$(BIN)/squawk schema/*.sql
+	@$(BIN)/squawk schema/migrations/*.sql
 
 docs: $(READY) ## write docs/reference/configuration.md, docs/reference/cli.md, and the table of surfaces in docs/operate/dashboard.md, from the code
 	@$(BIN)/python -m tests.docs.reference

@@ -12,9 +12,9 @@ import psycopg
 import pytest
 from psycopg.rows import TupleRow
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
-from relay.demo.stand import POSTGRES_PORT
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from relay.local.stand import POSTGRES_PORT
 from tests.cli.pgpool import pgpool
 from tests.cli.pooler import pgbouncer
 from tests.harness.postgres import Postgres

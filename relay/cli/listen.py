@@ -100,8 +100,8 @@ def listen(
     if duplicate and forward is None:
         raise click.UsageError("--duplicate needs --forward: there is no other program to send a request to twice")
     # Not imported above: `relay run` needs none of it.
-    from relay.demo.listen import Behaviour, Listener  # noqa: PLC0415
-    from relay.demo.received import Received  # noqa: PLC0415
+    from relay.local.listen import Behaviour, Listener  # noqa: PLC0415
+    from relay.local.received import Received  # noqa: PLC0415
 
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: sys.exit(0))

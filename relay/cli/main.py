@@ -33,8 +33,8 @@ from relay.cli.runner import (
     unblock_signals,
 )
 from relay.config import colour_unwanted
-from relay.database import migrate as migrations
-from relay.database import upgrade
+from relay.database.schema import migrate as migrations
+from relay.database.schema import upgrade
 from relay.errors import ConfigError, RelayError, StoppedError
 from relay.operator import check as checks
 from relay.operator.registry import Destinations

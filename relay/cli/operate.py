@@ -27,7 +27,7 @@ from relay.cli.replay import replay
 from relay.cli.runner import async_command, load_settings, open_database, remark, report_on_error, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
 from relay.config.resolve import resolve_destination
-from relay.database.faults import ERRORS, explained
+from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
 from relay.operator.configured import DestinationView, configured
 from relay.operator.registry import Destinations, no_such_destination

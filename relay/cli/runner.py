@@ -16,9 +16,9 @@ from typing import Any, Concatenate, NoReturn, ParamSpec
 import click
 
 from relay.config import Settings, load
-from relay.database import migrate
-from relay.database.faults import ERRORS, explained
-from relay.database.pool import Database
+from relay.database.connection.faults import ERRORS, explained
+from relay.database.connection.pool import Database
+from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
 from relay.rules.text import escaped
 

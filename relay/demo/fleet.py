@@ -3,19 +3,17 @@
 import asyncio
 import base64
 import json
-import os
 import re
 import secrets
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
 from pathlib import Path
 
-import relay
 from relay.demo.report import POISON, SUBSCRIPTIONS, Arrival
-from relay.demo.sandbox import Sandbox, last_lines
 from relay.errors import RelayError
+from relay.local.commands import environment, run_command
+from relay.local.sandbox import Sandbox, last_lines
 
 START_TIMEOUT_S = 30.0
 POLL_S = 0.02
@@ -105,32 +103,6 @@ class Fleet:
 
     def _log(self, name: str) -> Path:
         return self._sandbox.path / f"{name}.log"
-
-
-def environment(sandbox: Sandbox, **variables: str) -> dict[str, str]:
-    """Returns the environment of relay processes whose configuration is `relay.yaml` in the sandbox."""
-    return {
-        **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_")},
-        "RELAY_CONFIG": str(sandbox.path / "relay.yaml"),
-        "PYTHONPATH": str(Path(relay.__file__).parent.parent),
-        **variables,
-    }
-
-
-def run_command(sandbox: Sandbox, environment: Mapping[str, str], *arguments: str) -> None:
-    """Runs a relay command to its end. Raises RelayError with its output if it fails."""
-    # A session of its own keeps Ctrl-C from the command: the caller handles it.
-    done = subprocess.run(
-        [sys.executable, "-m", "relay", *arguments],
-        env=environment,
-        cwd=sandbox.path,
-        start_new_session=True,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if done.returncode != 0:
-        raise RelayError(f"relay {' '.join(arguments)} failed: {(done.stderr or done.stdout).strip()}")
 
 
 def configuration(dsn: str, receiver: str) -> dict[str, object]:

@@ -11,12 +11,12 @@ import psycopg
 from psycopg.rows import TupleRow
 
 from relay.demo.fleet import Fleet
-from relay.demo.postgres import Postgres, unset_libpq_variables
 from relay.demo.producer import Producer, open_shop
 from relay.demo.report import Row, Summary, Tally, job_states
-from relay.demo.sandbox import Sandbox
 from relay.demo.view import View, open_view
 from relay.errors import RelayError
+from relay.local.postgres import Postgres, unset_libpq_variables
+from relay.local.sandbox import Sandbox
 from relay.rules.text import counted
 
 GRACE_S = 30.0

@@ -6,12 +6,12 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 
-from relay.database.clock import Clock
-from relay.database.fingerprints import FINGERPRINTS, disagreements
-from relay.database.migration import Comparison, judge, migrations
-from relay.database.pool import Database, Transaction
-from relay.database.problems import add_problems
-from relay.database.rows import as_jsonb
+from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.migration import Comparison, judge, migrations
+from relay.database.schema.problems import add_problems
+from relay.database.store.clock import Clock
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
+from relay.database.store.rows import as_jsonb
 from relay.maintenance.traffic import TrafficWriter
 from relay.operator.status import DestinationStatus, WaitingLane, share
 from relay.rules.cooldown import Cooldown

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
 
-from relay.database import lanes
-from relay.database.bisect import bisect
-from relay.database.faults import CONFLICTS
-from relay.database.pool import Database, Transaction
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database, Transaction
+from relay.database.store import lanes
+from relay.database.store.bisect import bisect
 
 # How often a replica looks for new replays. NOTIFY tells it earlier.
 _IDLE_S = 60.0

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Protocol
 
 from relay.config.sections import RetentionSection
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import Deleted
 from relay.model.destination import Destination
 from relay.rules.cooldown import rest_s

@@ -4,7 +4,7 @@ import logging
 import math
 import time
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.telemetry import event
 
 # Each job can become one row for each subscriber of its topic.

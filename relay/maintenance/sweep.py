@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 
 from relay.config.sections import RetentionSection
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token
 from relay.model.destination import Destination

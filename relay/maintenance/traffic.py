@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from itertools import zip_longest
 
-from relay.database.pool import Transaction
-from relay.database.rows import as_jsonb
+from relay.database.connection.pool import Transaction
+from relay.database.store.rows import as_jsonb
 from relay.telemetry.tally import Tally
 
 

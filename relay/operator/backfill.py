@@ -20,8 +20,8 @@ A destination that is registered already has jobs of its own, and takes the step
 import asyncio
 from collections.abc import Callable
 
-from relay.database.pool import Database
-from relay.database.rows import Parameters
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill_steps import Steps

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.errors import StoppedError
 from relay.operator.bulk import Selection
 from relay.rules.text import counted

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import NamedTuple, TypedDict
 
-from relay.database import lanes
-from relay.database.bisect import Apply, bisect
-from relay.database.pool import Database
-from relay.database.rows import Parameters
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
+from relay.database.store import lanes
+from relay.database.store.bisect import Apply, bisect
 from relay.errors import StoppedError
 from relay.rules.redrive import JobSummary, Report, explain
 from relay.rules.times import TimeRange

@@ -6,13 +6,14 @@ from pathlib import Path
 from typing import Literal
 
 from relay.config import Settings, database_file_faults, load, warnings
-from relay.database import clock, notifications
-from relay.database.faults import PRIVILEGE_MISSING, STANDBY, UNAVAILABLE
-from relay.database.fingerprints import FINGERPRINTS, disagreements
-from relay.database.migrate import compare
-from relay.database.pool import Database, server_name
-from relay.database.problems import STANDBY_ADVICE, Problem, catalog_problems, sequence_problems
-from relay.database.schema_diff import diff_schema
+from relay.database.connection import notifications
+from relay.database.connection.faults import PRIVILEGE_MISSING, STANDBY, UNAVAILABLE
+from relay.database.connection.pool import Database, server_name
+from relay.database.schema.diff import diff_schema
+from relay.database.schema.migrate import compare
+from relay.database.schema.problems import STANDBY_ADVICE, Problem, catalog_problems, sequence_problems
+from relay.database.store import clock
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.errors import ConfigError, DatabaseUnavailableError
 from relay.http.sender import Sender
 from relay.model.destination import Destination, PrivateKey

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Unpack
 
-from relay.database import lanes
-from relay.database.rows import Parameters
+from relay.database.statements import Parameters
+from relay.database.store import lanes
 from relay.operator.bulk import Bulk, Changed, How, IndexPosition, Selection, Walk, walk_of
 from relay.rules.redrive import JobSummary, Report, erasable
 

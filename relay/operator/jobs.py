@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from itertools import islice
 
-from relay.database import lanes
-from relay.database.faults import CONFLICTS
-from relay.database.pool import Database
-from relay.database.rows import Row
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.statements import Row
+from relay.database.store import lanes
 from relay.errors import RelayError
 from relay.model.delivery import JobStatus
 from relay.operator.registry import Destinations, Operation

@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.model.delivery import JobStatus
 from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.jobs import MOST, REACH

@@ -17,7 +17,7 @@ Each step can be repeated, so a second run continues after a crash.
 
 from datetime import datetime, timedelta
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.operator.backfill_steps import Steps
 from relay.operator.registry import Backfill

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from relay.database.faults import INVALID_VALUES
-from relay.database.pool import Database
+from relay.database.connection.faults import INVALID_VALUES
+from relay.database.connection.pool import Database
 
 
 async def matching_payloads(database: Database, ids: Sequence[int], path: str) -> set[int]:

@@ -6,8 +6,8 @@ import uuid
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from relay.database.pool import Database
-from relay.database.rows import as_jsonb
+from relay.database.connection.pool import Database
+from relay.database.store.rows import as_jsonb
 from relay.errors import ConfigError
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Delivered, ErrorClass, Job

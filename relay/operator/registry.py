@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Literal
 
-from relay.database.bisect import bisect
-from relay.database.pool import Database
-from relay.database.rows import Row, as_jsonb
+from relay.database.connection.pool import Database
+from relay.database.statements import Row
+from relay.database.store.bisect import bisect
+from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.status import Forecast, Remaining, Status, forecast, remaining, status

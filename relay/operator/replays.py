@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 
-from relay.database.pool import Database
-from relay.database.rows import Parameters, Row
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters, Row
 from relay.errors import RelayError
 from relay.operator.bulk import Selection
 from relay.operator.registry import Destinations

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from relay.database.bisect import bisect
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
+from relay.database.store.bisect import bisect
 from relay.errors import RelayError, StoppedError
 from relay.operator.registry import Backfill
 

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Literal
 
-from relay.database.fingerprints import FINGERPRINTS, disagreements
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.fleet import Disagreement
 from relay.operator.traffic import Traffic, recent
 from relay.rules.condition import Condition, obstacle, summarise

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 
 _POLL_S = 1.0
 # Attempts are dated when their transaction begins, and seen after its commit.

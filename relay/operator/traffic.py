@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from relay.database.pool import Database
-from relay.database.rows import Row
+from relay.database.connection.pool import Database
+from relay.database.statements import Row
 from relay.telemetry.tally import ATTEMPT_S
 
 # The periods of a chart, each with its steps.

@@ -5,8 +5,8 @@ import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from relay.database.clock import Clock
-from relay.database.fleet import Fleet
+from relay.database.store.clock import Clock
+from relay.database.store.fleet import Fleet
 from relay.model.fleet import Peer
 from relay.pipeline.queue import DestinationQueue
 from relay.rules.shares import BEAT_S, Share, Shares

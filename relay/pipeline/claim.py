@@ -6,7 +6,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import Capacity, Claimed, FirstDue, Limit, Scanned
 from relay.model.delivery import Job
 from relay.model.destination import Destination

@@ -4,7 +4,7 @@ import math
 import time
 from collections.abc import Callable
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.rules.shares import BEAT_S
 
 # A NOTIFY takes a lock that serialises commits. At a higher rate the flag is lowered until a claim finds nothing.

@@ -4,7 +4,7 @@ import logging
 import time
 from collections.abc import Iterable
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job, Token
 from relay.telemetry import event
 

@@ -5,9 +5,9 @@ import logging
 import random
 from collections.abc import Callable
 
-from relay.database.faults import raise_if_cancelled
-from relay.database.login import Dsn
-from relay.database.notifications import LOST, listen
+from relay.database.connection.faults import raise_if_cancelled
+from relay.database.connection.login import Dsn
+from relay.database.connection.notifications import LOST, listen
 from relay.telemetry import event
 
 

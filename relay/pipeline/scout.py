@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from relay.config.sections import ReplicaSection
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import FirstDue
 from relay.pipeline.flag import IdleFlag
 from relay.rules.cooldown import Cooldown

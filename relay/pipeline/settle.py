@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from relay.database.faults import CONFLICTS
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.store.jobs import Store
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
 from relay.telemetry import event

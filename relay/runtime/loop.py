@@ -8,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Literal
 
-from relay.database.faults import CONFLICTS, LOGIN_REFUSED, PRIVILEGE_MISSING, SCHEMA_MISSING, UNAVAILABLE
+from relay.database.connection.faults import CONFLICTS, LOGIN_REFUSED, PRIVILEGE_MISSING, SCHEMA_MISSING, UNAVAILABLE
 from relay.telemetry import event
 
 _BUG_PAUSE_S = 1.0

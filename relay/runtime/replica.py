@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from relay.config import Settings
-from relay.database.clock import Clock
-from relay.database.faults import ERRORS
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.faults import ERRORS
+from relay.database.connection.pool import Database
+from relay.database.store.clock import Clock
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
 from relay.http.sender import Sender
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.replay import Replayer

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, NoReturn, TypeVar
 from relay import __version__
 from relay.config import Settings
 from relay.config.changes import Configuration
-from relay.database.clock import Clock
-from relay.database.faults import ERRORS, UNAVAILABLE, explained, raise_if_cancelled
-from relay.database.migrate import compare
-from relay.database.pool import Database
-from relay.database.problems import refuse_problems
+from relay.database.connection.faults import ERRORS, UNAVAILABLE, explained, raise_if_cancelled
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import compare
+from relay.database.schema.problems import refuse_problems
+from relay.database.store.clock import Clock
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
 from relay.http.sender import Sender
 from relay.model.destination import Destination

@@ -9,7 +9,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
-from relay.database.faults import ERRORS
+from relay.database.connection.faults import ERRORS
 from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.settle import Settler
 from relay.runtime.loop import Loop

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from relay.demo.sandbox import Sandbox
 from relay.errors import RelayError
+from relay.local.sandbox import Sandbox
 from relay.testing.database import libpq_dsn, turn
 from relay.testing.fixture import Outbox as Outbox  # for the annotations of tests
 

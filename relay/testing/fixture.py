@@ -14,10 +14,10 @@ from urllib.parse import urlsplit
 import pytest
 from psycopg import errors
 
-from relay.demo.listen import Behaviour, Listener, refusal
-from relay.demo.received import Received, number
-from relay.demo.sandbox import Sandbox
 from relay.errors import RelayError
+from relay.local.listen import Behaviour, Listener, refusal
+from relay.local.received import Received, number
+from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer
 from relay.rules.signing import secret_bytes
 from relay.testing.database import Job, Jobs, Topics

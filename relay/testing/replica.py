@@ -6,9 +6,9 @@ import sys
 import time
 from collections.abc import Callable
 
-from relay.demo.fleet import environment, run_command
-from relay.demo.sandbox import Sandbox, last_lines
 from relay.errors import RelayError
+from relay.local.commands import environment, run_command
+from relay.local.sandbox import Sandbox, last_lines
 from relay.testing.database import Topics
 
 _TIMEOUT_S = 60.0

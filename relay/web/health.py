@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-from relay.database.migration import Comparison
+from relay.database.schema.migration import Comparison
 
 # This loop reads files, so its progress does not show that the database answers.
 _WITHOUT_DATABASE = "reload"

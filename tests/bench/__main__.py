@@ -11,7 +11,7 @@ import os
 import platform
 from dataclasses import replace
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import deliveries, flat, long, many
 from tests.bench.compared import FULL, QUICK, compare
 from tests.bench.measure import Bench

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.running import Running, running
 from tests.bench.sides import LEFT_OUT, PEERS, RELAY, Side
 from tests.bench.stage import watched

@@ -4,8 +4,8 @@ import math
 import time
 from dataclasses import dataclass
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.pipeline.search import WIDEST
 from tests.bench.rig import NAME, Rig

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import deliveries, hot, idle, race, rest, trickle
 from tests.bench.measure import Bench
 from tests.bench.running import running

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 
 import psycopg
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.store import test_claim_cost as claims
 from tests.store.jobs import ranges

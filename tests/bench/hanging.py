@@ -14,7 +14,7 @@ import time
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.arrivals import HANGING, Arrivals
 from tests.bench.rig import Rig
 from tests.harness.postgres import Postgres

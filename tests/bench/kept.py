@@ -20,9 +20,9 @@ from itertools import cycle
 from typing import NamedTuple
 
 from relay.config.sections import RetentionSection
-from relay.database.pool import Database
-from relay.database.store import Store
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.local.sandbox import Sandbox
 from relay.maintenance.retention import Retainer
 from tests.bench.cpu import process_s
 from tests.bench.retain import _JOBS, _OLD, _SLOTS, OPTIONS, _claim_cost, fill

@@ -11,7 +11,7 @@ import os
 import platform
 import sys
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import burst, enqueue, latency
 from tests.bench.rig import Rig
 from tests.harness.postgres import Postgres

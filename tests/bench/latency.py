@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import psycopg
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
 from relay.pipeline.dispatch import CHAIN_LIMIT

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.arrivals import Arrivals
 from tests.bench.running import in_thread
 from tests.bench.sides import RELAY, Side

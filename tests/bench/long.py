@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import insert, load, many, replicas, size, workers
 from tests.bench.compared import QUICK, compare
 from tests.bench.measure import Bench

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import NAME, Rig, receiver
 from tests.bench.stage import watched

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import ENVIRONMENT, ROOT, arrived
 from tests.bench.sides import SLOTS, Side

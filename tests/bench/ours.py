@@ -16,7 +16,7 @@ from pathlib import Path
 
 import psycopg
 
-from relay.database.migrate import migrate
+from relay.database.schema.migrate import migrate
 from tests.bench.peers.verbs import Job, Put, obey
 from tests.bench.rig import NAME
 

@@ -9,8 +9,8 @@ import sys
 
 import psycopg
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.conftest import OPTIONS
 from tests.harness.postgres import Postgres
 from tests.store.backlog import fill

@@ -12,7 +12,7 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.rig import receiver
 from tests.bench.sides import RELAY
 from tests.bench.stage import Stage, watched

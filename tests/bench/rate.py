@@ -8,7 +8,7 @@ import time
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.arrivals import Arrivals
 from tests.bench.rig import NAME, Rig
 from tests.harness.postgres import Postgres

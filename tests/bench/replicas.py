@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import arrived, receiver
 from tests.bench.sides import RELAY

@@ -17,10 +17,10 @@ from contextlib import closing
 
 import psycopg
 
-from relay.database import rows
-from relay.database.pool import Database
-from relay.database.store import Store
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.database.store import rows
+from relay.database.store.jobs import Store
+from relay.local.sandbox import Sandbox
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
 from relay.operator.bulk import IndexPosition, Selection, walk_of

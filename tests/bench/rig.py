@@ -14,8 +14,8 @@ from typing import Any
 import httpx
 import psycopg
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 
 ROOT = Path(__file__).parents[2]

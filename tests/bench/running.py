@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.peers.verbs import Job
 from tests.bench.sides import SLOTS, Side

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.rig import receiver
 from tests.bench.sides import RELAY, SLOTS
 from tests.bench.stage import Stage

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests import majors
 from tests.bench.peers.verbs import Job
 from tests.bench.rig import ENVIRONMENT, ROOT

@@ -4,7 +4,7 @@ import signal
 import time
 from dataclasses import dataclass
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import arrived, receiver
 from tests.bench.sides import Side

@@ -16,7 +16,7 @@ import aiohttp
 import psycopg
 from psycopg_pool import AsyncConnectionPool
 
-from relay.database.migrate import migrate
+from relay.database.schema.migrate import migrate
 from tests.bench.peers.post import session
 from tests.bench.peers.verbs import Job, Put, obey
 

@@ -17,7 +17,7 @@ from collections.abc import Mapping
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import ENVIRONMENT, NAME, Rig, arrived
 from tests.harness.postgres import Postgres

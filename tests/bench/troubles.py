@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.arrivals import Arrivals
 from tests.bench.rig import NAME, Rig

@@ -6,7 +6,7 @@ one pool of twenty connections for all workers, on a table of the textbook's own
 
 from collections.abc import Iterable, Iterator
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.bench.sides import LEAN_TEXTBOOK, RELAY
 from tests.bench.stage import watched
 from tests.bench.steady import Steady, steady

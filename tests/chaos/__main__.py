@@ -19,8 +19,8 @@ from pathlib import Path
 
 from psycopg import AsyncConnection
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.chaos import oracle
 from tests.chaos.drain import drained
 from tests.chaos.faults import Faults

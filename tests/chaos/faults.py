@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import psycopg
 from psycopg import AsyncConnection
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from tests.chaos.crash import crash

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 import yaml
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from relay.telemetry import instruments
 from tests.chart.helm import CHART, Engine, Helm4
 from tests.chart.kubelet import lay_out

@@ -11,8 +11,8 @@ import psycopg
 import pytest
 
 from relay.config import load
-from relay.demo.sandbox import Sandbox
 from relay.errors import ConfigError
+from relay.local.sandbox import Sandbox
 from tests.chart.helm import ROOT, Engine, Helm4, RefusedError
 from tests.chart.kubelet import MOUNT, lay_out
 from tests.chart.matrix import BILLING, DATABASE, MATRIX

@@ -15,9 +15,9 @@ import pytest
 from psycopg import sql
 from psycopg.rows import TupleRow
 
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
+from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
 from tests.harness.command import run_relay as run_command
 from tests.service.replica import Installation

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import psycopg
 
-from relay.demo.sandbox import NOBODY, Sandbox, is_root
+from relay.local.sandbox import NOBODY, Sandbox, is_root
 from tests.harness.postgres import free_port
 
 PROGRAM = Path("/usr/sbin/pgpool")

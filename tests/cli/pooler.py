@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 
 PROGRAM = Path("/usr/sbin/pgbouncer")
 

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from relay.database.pool import SQL
+from relay.database.statements import SQL
 from tests.cli.conftest import Connection, rows
 
 # In place of lock_lanes.sql: one locks no lane, the other finds another holder each time.

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 import outbox_receiver
-from relay.database.pool import SQL
+from relay.database.statements import SQL
 from tests.cli.conftest import Connection, Insert, Relay, rows, until
 from tests.docs.pages import snippet
 

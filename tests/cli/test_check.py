@@ -10,7 +10,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.cli.conftest import SECRETS, Connection, Relay, Result, configure, rows
 from tests.cli.pooler import PROGRAM, pgbouncer
 

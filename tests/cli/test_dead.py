@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import pytest_asyncio
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from tests.cli.conftest import DEAD, DONE, Connection, Insert, Relay, fail, rows

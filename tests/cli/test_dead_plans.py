@@ -8,7 +8,7 @@ from typing import get_args
 import psycopg
 import pytest
 
-from relay.database.rows import Parameters
+from relay.database.statements import Parameters
 from tests.harness.postgres import Postgres
 from tests.store.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.store.test_plans import named_indexes

@@ -7,7 +7,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.database.pool import SQL, Database
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from tests.cli.conftest import (

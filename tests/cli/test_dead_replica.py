@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest_asyncio
 from aiohttp import web
 
-from relay.database.pool import Database
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.local.sandbox import Sandbox
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from tests.cli.conftest import Connection, Insert, rows, until

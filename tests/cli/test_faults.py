@@ -10,7 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.database.faults import UNAVAILABLE, explained
+from relay.database.connection.faults import UNAVAILABLE, explained
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.cli.conftest import SECRETS, Connection, Relay, configure
 

@@ -9,7 +9,8 @@ import socket
 import psycopg
 import pytest
 
-from relay.database.pool import SQL, Database
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from relay.errors import LaneContentionError
 from relay.operator.jobs import Jobs
 from tests.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of, until

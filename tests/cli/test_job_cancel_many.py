@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from relay.database.pool import Database
-from relay.database.rows import Parameters, Row
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters, Row
 from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs
 from tests.cli.conftest import (

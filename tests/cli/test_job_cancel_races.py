@@ -6,7 +6,8 @@ from collections.abc import Callable, Coroutine
 import psycopg
 import pytest
 
-from relay.database.pool import SQL, Database
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.jobs import Jobs

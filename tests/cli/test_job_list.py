@@ -11,8 +11,8 @@ from typing import Any, get_args
 import psycopg
 import pytest
 
-from relay.database.pool import Database
-from relay.database.rows import Parameters
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
 from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.listing import STATUSES, list_jobs, parse_cursor
 from tests.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.operator.bulk import Selection
 from relay.operator.retries import Retries
 from tests.cli.conftest import DEAD, RUNNING, Connection, Insert, Relay, expected_report, fail, rows

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.operator import listing
 from relay.operator.bulk import Selection
 from relay.operator.listing import list_jobs, parse_cursor

@@ -5,7 +5,7 @@ import asyncio
 import psycopg
 import pytest
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.operator.route import Routed, route
 from tests.cli.conftest import Connection, Insert, Relay, rows
 

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from relay.demo.postgres import Postgres, find_binaries
-from relay.demo.sandbox import Sandbox
+from relay.local.postgres import Postgres, find_binaries
+from relay.local.sandbox import Sandbox
 from tests.cli.conftest import DEAD, Connection, Insert, Relay, fail
 from tests.docs.pages import inline_code, table, text
 

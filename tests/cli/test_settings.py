@@ -10,9 +10,9 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 from psycopg.rows import TupleRow
 
-from relay.database.pool import Database
-from relay.database.store import Store
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.local.sandbox import Sandbox
 from tests.cli.conftest import SECRETS, Relay, Result
 from tests.conftest import MAJOR, OPTIONS
 from tests.harness.postgres import Postgres

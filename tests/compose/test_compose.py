@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import free_port
 
 ROOT = Path(__file__).parents[2]

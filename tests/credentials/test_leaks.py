@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from relay.demo.postgres import find_binaries
+from relay.local.postgres import find_binaries
 from relay.model.destination import PrivateKey
 from relay.rules.signing import public_key, signing_key
 from tests.conftest import Connection

@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import pytest
 from aiohttp import web
 
-from relay.demo.listen import Behaviour, Listener
-from relay.demo.received import Received
 from relay.errors import ConfigError
 from relay.http.sender import Sender
+from relay.local.listen import Behaviour, Listener
+from relay.local.received import Received
 from relay.model.delivery import Answer, Fault, Job, Result
 from relay.model.destination import Destination
 from relay.rules.request import headers

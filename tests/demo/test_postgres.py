@@ -7,15 +7,15 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.demo.postgres import find_binaries
-from relay.demo.sandbox import Sandbox, nobody_can_reach
 from relay.errors import RelayError
+from relay.local.postgres import find_binaries
+from relay.local.sandbox import Sandbox, nobody_can_reach
 from tests.demo.processes import wait_until
 from tests.harness.postgres import Postgres
 
 OWNER = """
 import signal
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 # A background job of a shell inherits SIGINT as ignored.
 signal.signal(signal.SIGINT, signal.default_int_handler)

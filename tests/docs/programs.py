@@ -11,8 +11,8 @@ from pathlib import Path
 
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.demo.sandbox import Sandbox
 from relay.http.sender import Sender
+from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer, Job
 from relay.model.destination import Destination
 from relay.rules.request import headers

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.docs.programs import Program, check, page
 from tests.producers.npm import modules

@@ -14,9 +14,9 @@ import pytest
 from aiohttp import web
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.operator.registry import Destinations

@@ -12,7 +12,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.demo.stand import DSN
+from relay.local.stand import DSN
 from tests.docs.pages import ROOT, text
 from tests.service.table import rows, until
 

@@ -14,12 +14,13 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.cli.main import main
 from relay.config import load
-from relay.database.exchange import Exchange
-from relay.database.migrate import compare, migrate
-from relay.database.pool import SQL, Database, Transaction
-from relay.database.problems import catalog_problems, refuse_problems
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.problems import catalog_problems, refuse_problems
+from relay.database.statements import SQL
 from relay.errors import SchemaError
+from relay.local.sandbox import Sandbox
 from tests.conftest import MAJOR, OPTIONS, Connection
 from tests.docs.pages import ROOT, blocks, inline_code, snippet, table, text
 from tests.harness.command import run_relay
@@ -127,7 +128,7 @@ async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Co
 
 
 def test_the_roles_of_the_page_are_those_of_the_migration() -> None:
-    wanted = re.search(r"ARRAY\[(.*?)\]", text("schema/0005_roles.sql"))
+    wanted = re.search(r"ARRAY\[(.*?)\]", text("schema/migrations/0005_roles.sql"))
     assert wanted is not None
     created = re.findall(r"CREATE ROLE (\w+) NOLOGIN;", snippet(DATABASE, "sql roles"))
     assert created == re.findall(r"'(\w+)'", wanted[1])

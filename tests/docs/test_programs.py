@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.docs.programs import Program, check, page
 from tests.service.replica import Installation

@@ -9,8 +9,8 @@ from pathlib import Path
 from standardwebhooks import Webhook
 
 from relay.config import load
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from relay.model.destination import Destination
 from relay.operator.registry import Destinations

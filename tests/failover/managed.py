@@ -9,8 +9,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.failover.patroni import TTL_S, Cluster, patroni
 from tests.failover.takeover import SLOTS, delivered, lanes, produce
 from tests.receiver import Receiver

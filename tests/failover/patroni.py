@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psycopg
 
-from relay.demo.sandbox import NOBODY, Sandbox, is_root
+from relay.local.sandbox import NOBODY, Sandbox, is_root
 from tests.harness.postgres import free_port
 
 BINARIES = Path("/usr/lib/postgresql/15/bin")

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from relay.demo.sandbox import NOBODY, Sandbox, is_root
+from relay.local.sandbox import NOBODY, Sandbox, is_root
 from tests.conftest import MAJOR, OPTIONS
 from tests.harness.postgres import Postgres
 from tests.majors import binaries

@@ -9,8 +9,8 @@ from pathlib import Path
 import psycopg
 from aiohttp import web
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.failover.standby import Pair, fail_over, pair
 from tests.receiver import Arrival, Receiver, accept
 from tests.service.replica import Installation, Replica

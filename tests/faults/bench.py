@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.chaos.fleet import ROOT, SECRET
 from tests.chaos.oracle import Verdict
 from tests.conftest import Connection

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 import psycopg
 import pytest
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.chaos.oracle import Verdict
 from tests.conftest import MAJOR, OPTIONS
 from tests.faults import namespace

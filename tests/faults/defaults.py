@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
 from relay.errors import RelayError
+from relay.local.sandbox import Sandbox
 from tests.faults.conftest import Report
 from tests.faults.harness import DATABASE_BACK_S, Harness, harness
 from tests.harness.postgres import Postgres

@@ -7,7 +7,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.demo.sandbox import NOBODY, Sandbox
+from relay.local.sandbox import NOBODY, Sandbox
 from tests.faults.conftest import Report
 from tests.faults.harness import DATABASE_BACK_S, Harness
 from tests.faults.namespace import run

@@ -11,8 +11,8 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 import tests.chaos
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.chaos import oracle
 from tests.chaos.drain import drained
 from tests.chaos.fleet import DEADLINE_S, SECRET, Fleet

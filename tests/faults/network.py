@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.chaos.fleet import LEASE_S
 from tests.conftest import MAJOR
 from tests.faults.conftest import Report

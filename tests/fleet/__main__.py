@@ -26,8 +26,8 @@ from pathlib import Path
 from aiohttp import web
 from psycopg import AsyncConnection
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from relay.rules.shares import ALIVE_S, BEAT_S
 from tests.fleet.figures import in_flight, inversions, overlaps, ratio, worst_window
 from tests.harness.postgres import Postgres

@@ -12,8 +12,8 @@ import psycopg
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from relay.web.admin.openapi import document
 from tests.fuzz.case import Check, came_to, texts
 from tests.harness.postgres import Postgres

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.cli.main import main
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.fuzz.case import SECRET, Check, came_to, texts
 from tests.harness.postgres import Postgres
 

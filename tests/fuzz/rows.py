@@ -18,8 +18,8 @@ from psycopg.types.json import Jsonb
 
 import relay
 from relay import __version__
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from relay.rules.request import valid_traceparent, valid_tracestate
 from tests.fuzz.case import NASTY, Check, came_to, texts
 from tests.harness.postgres import Postgres

@@ -8,8 +8,8 @@ from pathlib import Path
 import psycopg
 from psycopg import sql
 
-from relay.demo import postgres
-from relay.demo.sandbox import Sandbox
+from relay.local import postgres
+from relay.local.sandbox import Sandbox
 
 
 class Postgres(postgres.Postgres):

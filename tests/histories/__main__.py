@@ -20,9 +20,9 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
-from relay.database import pool
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.connection import pool
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.histories import oracle
 from tests.histories.harness import Harness

@@ -11,7 +11,7 @@ from typing import Self
 from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from tests.histories.stop_points import GATE, STOP_POINTS
 
 REPLICAS = 2

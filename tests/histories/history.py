@@ -4,7 +4,7 @@ import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.histories.harness import REPLICAS, Actor, Harness

@@ -15,8 +15,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from relay.demo.postgres import find_binaries
-from relay.demo.sandbox import Sandbox
+from relay.local.postgres import find_binaries
+from relay.local.sandbox import Sandbox
 from tests.image.store import BASE, IMAGE, ROOT, Store
 
 pytestmark = pytest.mark.timeout(300)

@@ -1,7 +1,7 @@
 """Helpers: deliver due jobs, expire a lease, redrive a job."""
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters

@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from relay.database import rows
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store import rows
+from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters

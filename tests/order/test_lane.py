@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 from psycopg import AsyncConnection, sql
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.order.lane import deliver

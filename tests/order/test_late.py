@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from tests.order.lane import deliver
 from tests.store.gate import Gate
 from tests.store.jobs import Jobs, claim, done

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.dead_letters import DeadLetters

@@ -6,9 +6,9 @@ from typing import get_args
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.faults import UNAVAILABLE
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
 from relay.pipeline.settle import Settler

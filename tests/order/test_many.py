@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from relay.database import rows
-from relay.database.rows import Parameters
-from relay.database.store import Store
+from relay.database.statements import Parameters
+from relay.database.store import rows
+from relay.database.store.jobs import Store
 from tests.order.lane import deliver
 from tests.store.jobs import LEASE_S, Jobs, claim, claim_ids, done, ranges, retry
 from tests.store.plan import Planner, buffers

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from tests.order.lane import deliver
 from tests.store.jobs import Jobs, claim, dead, retry
 

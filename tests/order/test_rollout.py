@@ -6,8 +6,8 @@ from itertools import count
 import psycopg
 import pytest
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.operator.registry import Destinations
 from tests.harness.postgres import Postgres

@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 
 from relay import __version__
-from relay.database.migration import migrations
+from relay.database.schema.migration import migrations
+from relay.database.statements import SQL
 from tests.package.build import ROOT, Built, build, unpack
 
-MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
-STATEMENTS = {path.name for path in (ROOT / "relay/database/sql").iterdir()}
+MIGRATIONS = {f"migrations/{migration.name}.sql" for migration in migrations()}
+STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/database/sql/*/*.sql")]
 
 
 def in_wheel(built: Built) -> set[str]:
@@ -38,7 +39,11 @@ def test_the_wheel_contains_every_migration(built: Built) -> None:
 
 
 def test_the_wheel_contains_every_sql_statement(built: Built) -> None:
-    assert {f"relay/database/sql/{name}" for name in STATEMENTS} <= in_wheel(built)
+    assert set(map(str, STATEMENTS)) <= in_wheel(built)
+
+
+def test_no_two_sql_statements_have_the_same_name() -> None:
+    assert sorted(path.stem for path in STATEMENTS) == sorted(SQL)
 
 
 def test_the_wheel_contains_the_licence_and_py_typed(built: Built) -> None:

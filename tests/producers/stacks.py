@@ -14,8 +14,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.database.migrate import compare, migrate
-from relay.database.upgrade import script
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.upgrade import script
 from tests.docs.pages import blocks, snippet
 from tests.producers.npm import modules
 from tests.producers.scenario import TRACEPARENT, assert_created

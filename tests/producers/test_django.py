@@ -12,8 +12,8 @@ from django.db import connections
 from django.db.migrations.state import ProjectState
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.database.migrate import compare, migrate
-from relay.database.upgrade import script
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.upgrade import script
 from tests.docs.pages import snippet
 from tests.harness.postgres import Postgres
 from tests.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs

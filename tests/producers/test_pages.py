@@ -10,7 +10,7 @@ from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
-from relay.demo.postgres import find_binaries
+from relay.local.postgres import find_binaries
 from tests.docs.pages import blocks
 from tests.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.receiver import Receiver
 from tests.receivers import certificates

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from relay.cli.main import main
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.releases.surfaces import lists, shapes
 from tests.releases.surfaces.declared import declared

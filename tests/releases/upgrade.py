@@ -11,8 +11,8 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.database.migrate import compare, migrate
-from relay.database.upgrade import script
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.upgrade import script
 from tests.receiver import Receiver
 from tests.releases.checkout import RELEASES, installed
 from tests.rollout.load import out_of_order

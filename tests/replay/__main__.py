@@ -29,9 +29,9 @@ from pathlib import Path
 from aiohttp import web
 from psycopg import AsyncConnection, IsolationLevel
 
-from relay.database.migrate import migrate
-from relay.database.pool import Database
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from relay.operator.bulk import Selection
 from relay.operator.replays import Replays
 from tests.fleet.figures import inversions as first_inversions

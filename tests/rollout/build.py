@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import relay
-from relay.database.migration import migrations
+from relay.database.schema.migration import migrations
 
 ROOT = Path(relay.__file__).parents[1]
 VERSION = "0.2.0.next"
@@ -29,5 +29,5 @@ def next_version(folder: Path, *, old_replicas: str) -> Path:
     shutil.copytree(ROOT / "schema", folder / "schema")
     init = folder / "relay" / "__init__.py"
     init.write_text(re.sub(r'__version__ = ".*"', f'__version__ = "{VERSION}"', init.read_text()))
-    (folder / "schema" / f"{NAME}.sql").write_text(MIGRATION.format(old_replicas=old_replicas))
+    (folder / "schema/migrations" / f"{NAME}.sql").write_text(MIGRATION.format(old_replicas=old_replicas))
     return folder

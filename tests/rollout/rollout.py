@@ -12,8 +12,8 @@ import psycopg
 import pytest
 
 from relay import __version__
-from relay.database.migrate import migrate
-from relay.demo.sandbox import Sandbox
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.receiver import Receiver
 from tests.rollout.build import NAME, VERSION, next_version
 from tests.rollout.load import complaints, load, out_of_order

@@ -261,7 +261,7 @@ def test_a_valid_header_has_no_fault(value: str) -> None:
 
 
 def test_the_tables_constraint_reserves_the_same_headers() -> None:
-    schema = (Path(__file__).parents[2] / "schema" / "0001_job.sql").read_text()
+    schema = (Path(__file__).parents[2] / "schema/migrations" / "0001_job.sql").read_text()
     found = re.search(r'job_headers_leave_reserved_names_alone.*?"\^\(([^"]*)\)\$"', schema, re.DOTALL)
     assert found is not None
     alternatives = set(found[1].split("|"))

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.conftest import MAJOR, OPTIONS
 from tests.harness.postgres import Postgres
 from tests.majors import binaries

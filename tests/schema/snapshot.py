@@ -3,9 +3,9 @@
 import asyncio
 from pathlib import Path
 
-from relay.database.migrate import migrate
-from relay.database.pool import Database
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 
 CATALOG = Path(__file__).parents[2] / "schema" / "catalog.txt"

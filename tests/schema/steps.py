@@ -1,6 +1,6 @@
 """Migrations after those of this version."""
 
-from relay.database.migration import Migration, migrations
+from relay.database.schema.migration import Migration, migrations
 
 NAMES = [migration.name for migration in migrations()]
 

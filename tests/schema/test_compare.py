@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from relay.database.migrate import compare, migrate
-from relay.database.migration import migrations
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
 from relay.errors import SchemaError
 from tests.schema.rows import connected, value
 from tests.schema.steps import NAMES, following

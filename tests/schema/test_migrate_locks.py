@@ -5,9 +5,9 @@ import asyncio
 import psycopg
 import pytest
 
-from relay.database.migrate import compare, migrate
-from relay.database.migration import migrations
-from relay.database.upgrade import script, tables_to_lock
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
+from relay.database.schema.upgrade import script, tables_to_lock
 from tests.schema.rows import column, connected, insert, rows, subscribe, value
 from tests.schema.steps import NAMES, following
 from tests.schema.test_migrate import until

@@ -7,12 +7,12 @@ import sys
 import zipfile
 from pathlib import Path
 
-from relay.database.migration import migrations
+from relay.database.schema.migration import migrations
 
 ROOT = Path(__file__).parents[2]
 LOOK = """
-import json, relay, relay.database.migration
-print(json.dumps([relay.__file__, [each.checksum for each in relay.database.migration.migrations()]]))
+import json, relay, relay.database.schema.migration
+print(json.dumps([relay.__file__, [each.checksum for each in relay.database.schema.migration.migrations()]]))
 """
 
 
@@ -24,7 +24,7 @@ def relay(dsn: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_a_checkout_finds_the_files_beside_the_package() -> None:
-    assert len(migrations()) == len(list((ROOT / "schema").glob("*.sql")))
+    assert len(migrations()) == len(list((ROOT / "schema/migrations").glob("*.sql")))
 
 
 def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:

@@ -5,10 +5,11 @@ from collections.abc import AsyncIterator
 import pytest
 from psycopg import AsyncConnection, sql
 
-from relay.database.exchange import Exchange
-from relay.database.migration import Comparison
-from relay.database.pool import SQL, Database, Transaction
-from relay.database.problems import Problem, add_problems, catalog_problems, sequence_problems
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.migration import Comparison
+from relay.database.schema.problems import Problem, add_problems, catalog_problems, sequence_problems
+from relay.database.statements import SQL
 from relay.operator.ids import advance_ids
 from tests.harness.postgres import Postgres
 from tests.schema.rows import Connection, connected, insert

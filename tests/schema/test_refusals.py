@@ -8,8 +8,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.database.migrate import compare, migrate
-from relay.database.migration import migrations
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
 from relay.errors import DatabaseUnavailableError
 from tests.harness.postgres import Postgres
 from tests.schema.rows import Connection, connected, rows, value
@@ -196,7 +196,7 @@ async def test_a_comparison_waits_3_s_for_a_lock(copy: str) -> None:
 
 
 async def test_a_comparison_has_a_timeout_for_the_reply(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("relay.database.migrate._COMPARE_TIMEOUT_S", 0.5)
+    monkeypatch.setattr("relay.database.schema.migrate._COMPARE_TIMEOUT_S", 0.5)
     async with await asyncio.start_server(_silent, "127.0.0.1") as server:
         port = server.sockets[0].getsockname()[1]
         async with asyncio.timeout(30):

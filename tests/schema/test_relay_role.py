@@ -5,9 +5,10 @@ import re
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.database.fleet import Fleet
-from relay.database.pool import SQL, Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.model.claim import Range
 from relay.model.delivery import ErrorClass, Failure, Settlement

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from psycopg import sql
 
-from relay.database.migrate import compare, migrate
+from relay.database.schema.migrate import compare, migrate
 from tests.harness.postgres import Postgres
 from tests.schema.catalog import catalog
 from tests.schema.restored import dump, restore

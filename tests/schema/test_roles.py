@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from psycopg import errors, sql
 from psycopg.conninfo import make_conninfo
 
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
 from relay.operator.registry import Destinations
 from tests.schema.rows import Connection, column, insert, value
 

@@ -5,8 +5,9 @@ from collections.abc import AsyncIterator
 import pytest
 from psycopg import AsyncConnection
 
-from relay.database.pool import SQL, Database
-from relay.database.schema_diff import diff_schema, differences
+from relay.database.connection.pool import Database
+from relay.database.schema.diff import diff_schema, differences
+from relay.database.statements import SQL
 from tests.harness.postgres import Postgres
 from tests.schema.rows import Connection, connected
 from tests.schema.snapshot import CATALOG, snapshot

@@ -13,9 +13,9 @@ from alembic.operations import Operations
 from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy import MetaData, create_engine, text
 
-from relay.database.migrate import compare, migrate
-from relay.database.migration import migrations
-from relay.demo.postgres import find_binaries
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
+from relay.local.postgres import find_binaries
 from tests.docs.pages import inline_code, snippet
 from tests.docs.pages import text as page
 from tests.schema.catalog import catalog

@@ -8,7 +8,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.fuzz.rows import Request, Sink, sequence
 from tests.service.replica import Installation

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import relay
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 
 SECRET = "whsec_" + "QUJD" * 8
 PATIENCE_S = 60.0

@@ -8,9 +8,9 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from relay.database.login import Connection as Login_Connection
-from relay.database.login import Login
-from relay.database.pool import Database
+from relay.database.connection.login import Connection as Login_Connection
+from relay.database.connection.login import Login
+from relay.database.connection.pool import Database
 from relay.errors import ConfigError
 from tests.conftest import POOLER, Connection
 from tests.receiver import Receiver

@@ -12,8 +12,8 @@ import psycopg
 import pytest
 import trustme
 
-from relay.database.migrate import migrate
-from relay.demo.sandbox import NOBODY, Sandbox, is_root
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check import check
 from tests.conftest import OPTIONS
 from tests.harness.postgres import Postgres

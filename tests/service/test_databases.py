@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.receiver import Arrival, Receiver
 from tests.service.replica import Installation

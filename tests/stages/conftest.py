@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from tests.stages.stage import LEASE_S
 
 

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from relay.database.clock import Clock
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
+from relay.database.store.clock import Clock
+from relay.database.store.fleet import Fleet
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
 from relay.operator.registry import Destinations

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import START, Capacity, FirstDue, Limit
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination

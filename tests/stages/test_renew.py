@@ -7,7 +7,7 @@ import time
 import psycopg
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.pipeline.leases import LeaseKeeper
 from tests.conftest import Connection
 from tests.stages.stage import LEASE_S, claim, insert

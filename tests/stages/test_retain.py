@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.maintenance import retention as retention_module
 from relay.maintenance.retention import Retainer
 from relay.model.destination import Destination, Keep

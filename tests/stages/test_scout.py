@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from relay.config.sections import ReplicaSection
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import FirstDue
 from relay.pipeline.flag import IdleFlag
 from relay.pipeline.scout import Scout

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
-from relay.database.faults import UNAVAILABLE
-from relay.database.store import Store
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.store.jobs import Store
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
 from relay.pipeline.settle import Settler

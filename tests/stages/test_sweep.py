@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.maintenance import sweep as sweep_module
 from relay.maintenance.sweep import Sweeper
 from relay.model.claim import Reclaimed, Settled

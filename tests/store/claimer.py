@@ -3,7 +3,7 @@
 import random
 from collections.abc import Sequence
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import Capacity, Limit, Range
 from relay.model.delivery import Job
 from relay.model.destination import Destination

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 import psycopg
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.conftest import MAJOR, OPTIONS, Connection
 from tests.harness.postgres import Postgres
 from tests.majors import binaries

@@ -5,8 +5,8 @@ import contextlib
 
 import pytest
 
-from relay.database.faults import ERRORS
-from relay.database.pool import Database
+from relay.database.connection.faults import ERRORS
+from relay.database.connection.pool import Database
 from tests.conftest import POOLER
 
 

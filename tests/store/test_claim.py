@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 import psycopg
 from psycopg import sql
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.model.claim import START, Range
 from relay.operator.registry import Destinations
 from tests.store.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges

@@ -8,9 +8,9 @@ from typing import get_args
 import psycopg
 import pytest
 
-from relay.database import rows
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store import rows
+from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from relay.pipeline.search import WIDEST
 from tests.harness.postgres import Postgres

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from tests.store.jobs import Jobs, claim, dead, release, retry
 
 WIDTH = 4

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from tests.store.conftest import ROLES
 from tests.store.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.pipeline.search import PRIORITIES

@@ -7,7 +7,7 @@ from typing import get_args
 import psycopg
 import pytest
 
-from relay.database.rows import Parameters
+from relay.database.statements import Parameters
 from tests.harness.postgres import Postgres
 from tests.store.backlog import freeze
 from tests.store.plan import Mode, Planner, buffers

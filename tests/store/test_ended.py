@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.database.faults import UNAVAILABLE
-from relay.database.pool import Database
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.pool import Database
 from tests.store.jobs import Jobs
 
 ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'silent'"

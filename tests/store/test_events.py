@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from relay.database.faults import CONFLICTS
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.operator.registry import Destinations
 from tests.store.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook

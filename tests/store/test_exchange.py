@@ -7,8 +7,8 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from relay.database.exchange import MOST_PREPARED, Exchange
-from relay.database.rows import Parameters
+from relay.database.connection.exchange import MOST_PREPARED, Exchange
+from relay.database.statements import Parameters
 from tests.conftest import Connection
 
 DIVIDE = b"SELECT 6 / %(by)s"

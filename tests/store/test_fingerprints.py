@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from relay.database.fingerprints import FINGERPRINTS, disagreements
-from relay.database.fleet import Fleet
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
+from relay.database.store.fleet import Fleet
 from relay.model.destination import Destination
 from relay.rules.fingerprints import ROLLOUT_S
 from tests.service.table import rows

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay import __version__
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
 from relay.model.destination import Destination
 from tests.conftest import Connection
 from tests.service.table import rows, value

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 import pytest
 
-from relay.database.migrate import migrate
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.database.store.jobs import Store
 from tests.conftest import POOLER, Connection
 from tests.harness.postgres import Postgres
 from tests.store.crash import CrashingDatabase, crashable

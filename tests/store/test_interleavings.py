@@ -9,10 +9,10 @@ import pytest
 from psycopg import IsolationLevel
 from psycopg.types.numeric import Int8Dumper
 
-from relay.database import rows
-from relay.database.faults import CONFLICTS
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.store import rows
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.store.conftest import ROLES

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import psycopg
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from tests.store.conftest import ROLES
 from tests.store.jobs import LEASE_S, Jobs, claim, claim_ids, done, reclaim, retry, webhook
 

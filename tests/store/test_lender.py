@@ -6,10 +6,11 @@ import contextlib
 import pytest
 from psycopg_pool import AsyncConnectionPool
 
-from relay.database.faults import UNAVAILABLE
-from relay.database.lender import Lender
-from relay.database.login import Connection, Login
-from relay.database.pool import SQL, Database
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.lender import Lender
+from relay.database.connection.login import Connection, Login
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from tests.store.jobs import Jobs
 
 SIZE = 4

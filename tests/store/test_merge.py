@@ -11,8 +11,8 @@ import psycopg
 import pytest
 from psycopg import IsolationLevel
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill import Backfiller

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 import psycopg
 import pytest
 
-from relay.database.faults import CONFLICTS
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.store.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook

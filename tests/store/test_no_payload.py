@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.database.store import Store
+from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from tests.store.jobs import Jobs, claim, claim_ids
 

@@ -2,7 +2,7 @@
 
 import re
 
-from relay.database.pool import SQL
+from relay.database.statements import SQL
 from tests.cli import test_dead_plans, test_job_cancel_plans, test_job_list
 from tests.store import test_plans
 

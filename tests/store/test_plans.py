@@ -10,8 +10,8 @@ from typing import get_args
 import psycopg
 import pytest
 
-from relay.database import rows
-from relay.database.rows import Parameters
+from relay.database.statements import Parameters
+from relay.database.store import rows
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from tests.harness.postgres import Postgres

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.maintenance.replay import Replayer
 from relay.model.delivery import Job

@@ -8,9 +8,10 @@ from functools import partial
 import psycopg
 import pytest
 
-from relay.database.faults import CONFLICTS
-from relay.database.pool import SQL, Database
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
+from relay.database.store.jobs import Store
 from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from tests.store.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.faults import CONFLICTS
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from tests.conftest import POOLER
 from tests.faults.proxy import Proxy
 from tests.store.jobs import LEASE_S, Jobs, claim, done

@@ -5,7 +5,7 @@ import math
 
 import pytest
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.maintenance.routing import Router
 from tests.schema.rows import column, connected, insert, rows, subscribe, value
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 import psycopg
 import pytest
 
-from relay.database.faults import CONFLICTS
-from relay.database.store import Store
+from relay.database.connection.faults import CONFLICTS
+from relay.database.store.jobs import Store
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
 from tests.conftest import Connection
 from tests.store.jobs import (

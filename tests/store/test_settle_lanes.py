@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 from psycopg import sql
 
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
 from relay.operator.registry import Destinations
 from tests.store.conftest import ROLES
 from tests.store.jobs import Jobs, claim, claim_ids, dead, done, release, retry, settled_ids

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
-from relay.database import rows
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store import rows
+from relay.database.store.jobs import Store
 from tests.conftest import Connection
 from tests.store.gate import Gate
 from tests.store.jobs import Jobs, claim, claim_ids, dead, retry

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from relay.database.faults import UNAVAILABLE
-from relay.database.store import Store
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.store.jobs import Store
 from relay.model.delivery import Job
 from tests.conftest import Connection
 from tests.store.conftest import ROLES

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from relay.database.fleet import Fleet
-from relay.database.pool import Database
-from relay.database.store import Store
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs

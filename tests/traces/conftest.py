@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.service.replica import Installation
 from tests.traces.collector import Collector
 

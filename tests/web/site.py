@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import httpx
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.model.destination import Destination, RetryPolicy, Role
 from relay.telemetry.tally import Tally
 from relay.web.admin.access import SignOn

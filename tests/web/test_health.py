@@ -17,9 +17,9 @@ from aiohttp import web as http
 
 from relay.config import load
 from relay.config.changes import Configuration
-from relay.database.pool import Database
-from relay.demo.sandbox import Sandbox
+from relay.database.connection.pool import Database
 from relay.http.sender import Sender
+from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
 from relay.runtime.replica import Replica
 from relay.runtime.run import reload_on_change

@@ -7,7 +7,7 @@ import signal
 import httpx
 import pytest
 
-from relay.database import pool as our_database
+from relay.database.connection import pool as our_database
 from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection

@@ -6,7 +6,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.harness.postgres import free_port
 from tests.receiver import Receiver

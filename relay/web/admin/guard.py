@@ -12,7 +12,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from relay.database.faults import ERRORS
+from relay.database.connection.faults import ERRORS
 from relay.errors import RelayError
 from relay.model.destination import Role
 from relay.telemetry import event

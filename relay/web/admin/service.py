@@ -6,7 +6,7 @@ from typing import Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
 
-from relay.database.pool import Database
+from relay.database.connection.pool import Database
 from relay.model.destination import Destination, Role
 from relay.operator.bulk import Bulk, IndexPosition, Selection
 from relay.operator.cancellation import WaitingJobs

@@ -6,7 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.releases.surfaces import lists
 from tests.releases.surfaces.declared import declared

@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import psycopg
 
-from relay.demo.sandbox import Sandbox
+from relay.local.sandbox import Sandbox
 from tests.harness.postgres import Postgres
 from tests.receiver import Receiver
 from tests.releases.surfaces import commands, server, shapes, sql

@@ -1,0 +1,1 @@
+"""Connections to PostgreSQL: the pool, transactions, notifications, and the driver's errors."""

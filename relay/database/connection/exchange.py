@@ -1,0 +1,138 @@
+"""Sends statements and reads their rows in one round trip, with libpq's pipeline mode.
+
+psycopg converts the values, and waits for the socket. Its cursors and pipelines are not used: they take twice the CPU
+time, and they send each statement in a packet of its own.
+"""
+
+import hashlib
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from psycopg import AsyncConnection, OperationalError, errors
+from psycopg.abc import Buffer, PQGen
+from psycopg.adapt import PyFormat, Transformer
+from psycopg.pq import ExecStatus, Format
+from psycopg.pq.abc import PGresult
+from psycopg.waiting import Wait
+
+from relay.database.connection.adapters import numbered
+from relay.database.statements import Parameters, Row
+
+# Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
+MOST_PREPARED = 100
+# Python 3.11 is slow to look up a member of an enum.
+_AUTO, _BINARY, _FAILED, _END = PyFormat.AUTO, Format.BINARY, ExecStatus.FATAL_ERROR, ExecStatus.PIPELINE_SYNC
+
+# The text of a statement and the types of its parameters.
+_Variant = tuple[bytes, tuple[int, ...] | None]
+
+
+class _Bound(NamedTuple):
+    """A statement with its parameters, as libpq takes them."""
+
+    variant: _Variant
+    values: Sequence[Buffer | None]
+    formats: Sequence[Format] | None
+
+
+class Exchange:
+    """Runs statements on one connection, for one caller at a time. With `prepare`, each is prepared at its first use.
+
+    In that case psycopg must prepare nothing on the connection, or its next ROLLBACK would deallocate all statements.
+    """
+
+    def __init__(self, connection: AsyncConnection[Any], *, prepare: bool = False) -> None:
+        self._connection = connection
+        self._pgconn = connection.pgconn
+        self._transformer = Transformer(connection)
+        self._most_prepared = MOST_PREPARED if prepare else 0
+        self._names: dict[_Variant, bytes] = {}
+
+    async def run(self, statements: Sequence[tuple[bytes, Parameters]]) -> list[list[Row]]:
+        """Returns the rows of each statement.
+
+        Raises the psycopg.Error of the first statement that fails; the server skips those after it. Sends nothing if a
+        parameter cannot be converted. Cancelling the call cancels the statement.
+        """
+        bound = [self._bind(text, parameters) for text, parameters in statements]
+        try:
+            results = await self._connection.wait(self._round_trip(bound))
+        finally:
+            if not self._connection.closed and self._pgconn.pipeline_status:
+                # A late reply would be read as the next query's result.
+                await self._connection.close()
+        return [self._rows(result) for result in results]
+
+    def _bind(self, text: bytes, parameters: Parameters) -> _Bound:
+        text, names = numbered(text)
+        values = self._transformer.dump_sequence([parameters[name] for name in names], [_AUTO] * len(names))
+        return _Bound((text, self._transformer.types), values, self._transformer.formats)
+
+    def _round_trip(self, statements: Sequence[_Bound]) -> PQGen[list[PGresult]]:
+        self._pgconn.enter_pipeline_mode()
+        prepared = self._send(statements)
+        results = yield from self._receive()
+        for position, result in enumerate(results):
+            if result.status == _FAILED:
+                for skipped in (variant for at, variant in prepared.items() if at >= position):
+                    del self._names[skipped]
+                raise errors.error_from_result(result)
+        return [result for position, result in enumerate(results) if position not in prepared]
+
+    def _send(self, statements: Sequence[_Bound]) -> dict[int, _Variant]:
+        """Queues the statements. Returns those that it prepares, by the position of that step among the results."""
+        pgconn, prepared = self._pgconn, dict[int, _Variant]()
+        for position, (variant, values, formats) in enumerate(statements):
+            (text, types), name = variant, self._names.get(variant)
+            if name is None and len(self._names) < self._most_prepared:
+                name = self._names[variant] = _name(variant)
+                prepared[position + len(prepared)] = variant
+                pgconn.send_prepare(name, text, types)
+            if name is None:
+                pgconn.send_query_params(text, values, types, formats, _BINARY)
+            else:
+                pgconn.send_query_prepared(name, values, formats, _BINARY)
+        pgconn.pipeline_sync()
+        return prepared
+
+    def _receive(self) -> PQGen[list[PGresult]]:
+        """Sends what is still queued, and returns all results. Yields what to wait for on the socket."""
+        pgconn, results = self._pgconn, list[PGresult]()
+        try:
+            while pgconn.pipeline_status:
+                if pgconn.is_busy():
+                    yield Wait.RW if pgconn.flush() else Wait.R
+                    pgconn.consume_input()
+                elif (result := pgconn.get_result()) is None:
+                    if self._connection.closed:
+                        raise OperationalError("the connection is lost")
+                elif result.status == _END:
+                    pgconn.exit_pipeline_mode()
+                else:
+                    results.append(result)
+        except OperationalError:
+            # A server that ends the session says why before it closes the connection.
+            if not any(result.status == _FAILED for result in results):
+                raise
+        # A pooler may lend a session in which another client ran LISTEN. libpq would keep every notification.
+        while pgconn.notifies():
+            pass
+        return results
+
+    def _rows(self, result: PGresult) -> list[Row]:
+        if not result.ntuples:
+            return []
+        self._transformer.set_pgresult(result)
+        try:
+            return self._transformer.load_rows(0, result.ntuples, tuple)
+        finally:
+            # The transformer would keep the payloads in memory until the next statement.
+            result.clear()
+
+
+def _name(variant: _Variant) -> bytes:
+    """Returns the name under which a statement is prepared.
+
+    No other statement gets the same name, so it is safe even where a pooler mixes up the statements of its clients.
+    """
+    return b"relay_" + hashlib.shake_128(repr(variant).encode()).hexdigest(8).encode()

@@ -1,0 +1,101 @@
+"""Opens connections with the current credentials: cloud tokens and rotated passwords change while a replica runs."""
+
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Self
+
+import psycopg
+from psycopg import AsyncConnection, IsolationLevel, errors
+from psycopg.errors import Diagnostic
+
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.faults import EVENT_LOST
+from relay.errors import ConfigError
+
+#: A connection string, or a function that returns it as it is now.
+Dsn = str | Callable[[], str]
+
+# libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
+_REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
+
+
+class Login:
+    """Where the connections of one pool get their credentials, and whether the server accepted them."""
+
+    def __init__(self, dsn: Dsn) -> None:
+        self._dsn = dsn
+        #: Why the last login failed: the server refused it, or a file could not be read. None if it was accepted.
+        self.refusal: str | None = None
+
+    def dsn(self) -> str:
+        """Returns the current connection string. Raises errors.InvalidPassword if its file cannot be used."""
+        try:
+            return self._dsn if isinstance(self._dsn, str) else self._dsn()
+        except ConfigError as error:
+            self.refusal = str(error)
+            raise errors.InvalidPassword(self.refusal) from None
+
+
+class Connection(AsyncConnection[Any]):
+    """A connection that is opened with a `Login`."""
+
+    #: Runs the statements of a connection that belongs to a pool.
+    exchange: Exchange
+    #: Whether the connection is direct, without a pooler; None before its first use.
+    direct: bool | None = None
+
+    @classmethod
+    async def connect(  # type: ignore[override]
+        cls, _conninfo: str = "", *, login: Login, on_event_lost: Callable[[str], None] | None = None, **options: Any
+    ) -> Self:
+        """Opens a connection. If the server refuses the credentials and they have changed since, tries the new ones.
+
+        `on_event_lost` gets the reason when an event of the relay cannot be written.
+
+        Raises errors.InvalidPassword if the server refuses the credentials, and another psycopg.OperationalError if the
+        server is unreachable.
+        """
+        tried = None
+        while (dsn := login.dsn()) != tried:
+            try:
+                connection = await super().connect(dsn, **options)
+            except psycopg.OperationalError as error:
+                login.refusal = str(error) if _REFUSED.search(str(error)) else None
+                if login.refusal is None:
+                    raise
+                tried = dsn
+            else:
+                login.refusal = None
+                if on_event_lost is not None:
+                    connection.add_notice_handler(partial(_report_lost_event, on_event_lost))
+                await _set_transaction_mode(connection)
+                return connection
+        raise errors.InvalidPassword(login.refusal or "")
+
+    async def cancel_safe(self, *, timeout: float = 30.0) -> None:
+        """Cancels the current statement, as psycopg does for a cancelled task.
+
+        Closes the connection if the server does not answer. psycopg would wait a second time for the statement.
+        """
+        try:
+            await super().cancel_safe(timeout=timeout)
+        except psycopg.OperationalError:
+            await self.close()
+            raise
+
+
+async def _set_transaction_mode(connection: Connection) -> None:
+    """Makes psycopg's transactions READ COMMITTED and READ WRITE, whatever the role's defaults are."""
+    try:
+        await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
+        await connection.set_read_only(False)
+    except BaseException:
+        # These calls send nothing, but they can be cancelled before the caller has the connection.
+        await connection.close()
+        raise
+
+
+def _report_lost_event(on_event_lost: Callable[[str], None], notice: Diagnostic) -> None:
+    if notice.sqlstate == EVENT_LOST:
+        on_event_lost(notice.message_primary or "")

@@ -1,0 +1,105 @@
+"""LISTEN and NOTIFY, on their own connections."""
+
+import asyncio
+import time
+from collections.abc import Callable
+
+import psycopg
+
+from relay.database.connection.login import Connection, Dsn, Login
+
+#: The errors that end a listening connection: unreachable, refused, or a standby, which does not support LISTEN.
+LOST = (psycopg.Error, OSError)
+_PROBE_TIMEOUT_S = 2.0
+_KEEPALIVE_S = 30.0
+
+
+async def arrive(dsn: Dsn, producers_dsn: Dsn, connect_timeout_s: float) -> bool:
+    """Returns whether a producer's NOTIFY reaches a LISTEN over `dsn`.
+
+    A pooler in transaction mode drops it, and another database does not receive it.
+    """
+    async with await _connect(dsn, connect_timeout_s, "relay check") as connection:
+        return await _probe(connection, producers_dsn, connect_timeout_s)
+
+
+async def listen(
+    dsn: Dsn,
+    producers_dsn: Dsn,
+    connect_timeout_s: float,
+    name: str,
+    *,
+    max_age_s: float,
+    on_ready: Callable[[bool], None],
+    on_notify: Callable[[str], None],
+) -> None:
+    """Calls `on_notify` with the payload of each NOTIFY until the connection is `max_age_s` old.
+
+    Raises one of LOST if the connection is lost before that.
+
+    `on_ready` is called after LISTEN, with whether a producer's NOTIFY arrives.
+    """
+    async with await _connect(dsn, connect_timeout_s, name) as connection:
+        arrives = await _probe(connection, producers_dsn, connect_timeout_s)
+        # This handler gets the notifications that arrive together with the reply to a statement.
+        connection.add_notify_handler(lambda notify: on_notify(notify.payload))
+        await connection.execute(b"LISTEN outbox")
+        on_ready(arrives)
+        ends_s = time.monotonic() + max_age_s
+        while (left_s := ends_s - time.monotonic()) > 0:
+            await _receive(connection, on_notify, min(_KEEPALIVE_S, left_s))
+            # A query tells whether the connection is still alive.
+            async with asyncio.timeout(connect_timeout_s):
+                await connection.execute(b"SELECT 1")
+
+
+async def _receive(connection: Connection, on_notify: Callable[[str], None], for_s: float) -> None:
+    """Calls `on_notify` with the payload of each NOTIFY as soon as it arrives. Raises one of LOST.
+
+    psycopg's `notifies` would wake up ten times a second, and then once more for each NOTIFY.
+    """
+    loop, pgconn = asyncio.get_running_loop(), connection.pgconn
+    socket, lost = pgconn.socket, loop.create_future()
+
+    def read() -> None:
+        try:
+            pgconn.consume_input()
+            while notify := pgconn.notifies():
+                # Anybody may send a NOTIFY, in the encoding of the database. Names of destinations are ASCII.
+                on_notify(notify.extra.decode("ascii", "replace"))
+        except psycopg.Error as error:
+            loop.remove_reader(socket)
+            lost.set_exception(error)
+
+    loop.add_reader(socket, read)
+    try:
+        await asyncio.wait([lost], timeout=for_s)
+    finally:
+        loop.remove_reader(socket)
+    if lost.done():
+        lost.result()
+
+
+async def _connect(dsn: Dsn, connect_timeout_s: float, name: str) -> Connection:
+    return await Connection.connect(
+        login=Login(dsn),
+        autocommit=True,
+        application_name=name,
+        connect_timeout=max(2, round(connect_timeout_s)),
+        prepare_threshold=None,
+        keepalives_idle=10,
+        keepalives_interval=5,
+        keepalives_count=3,
+    )
+
+
+async def _probe(connection: Connection, producers_dsn: Dsn, connect_timeout_s: float) -> bool:
+    await connection.execute(b"LISTEN outbox_probe")
+    # The NOTIFY is sent from another connection. A session's own NOTIFY would prove nothing, because it comes back
+    # with the reply even through a pooler.
+    async with await _connect(producers_dsn, connect_timeout_s, "relay probe") as other:
+        await other.execute(b"SELECT pg_catalog.pg_notify('outbox_probe', '')")
+    # The generator holds the connection until it ends, so no statement may run inside the loop.
+    heard = [notify async for notify in connection.notifies(timeout=_PROBE_TIMEOUT_S, stop_after=1)]
+    await connection.execute(b"UNLISTEN outbox_probe")
+    return bool(heard)

@@ -1,0 +1,225 @@
+"""The connection pool, and transactions that behave the same whatever the defaults of the role or the pooler."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
+from typing import Self
+
+import psycopg
+from psycopg import errors
+from psycopg.conninfo import conninfo_to_dict
+from psycopg.pq import Conninfo, TransactionStatus
+from psycopg_pool import AsyncConnectionPool, PoolTimeout
+
+from relay.database.connection.adapters import adapt
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.faults import ERRORS, STANDBY, raise_if_cancelled
+from relay.database.connection.lender import Lender
+from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.statements import SQL, Parameters, Row
+from relay.errors import DatabaseUnavailableError
+
+# The lane protocol requires READ COMMITTED: the second statement of a settle needs a new snapshot to see what a claim
+# has blocked. Every BEGIN states the level, so the role's default does not matter.
+BEGIN = b"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
+
+_LOCK_TIMEOUT_MS = 2_000
+# For callers that can skip a locked row. Longer than a claim or a settle holds one.
+_SHORT_LOCK_TIMEOUT_MS = 250
+# The client gives up on a transaction this much later than the server's statement_timeout.
+_REPLY_MARGIN_S = 2.0
+
+
+def server_name(dsn: str) -> str:
+    """Returns the host and port that libpq connects to, for messages.
+
+    What the connection string leaves out comes from the environment (PGHOST …) and libpq's defaults. Raises
+    psycopg.ProgrammingError for a malformed connection string.
+    """
+    given = {name: str(value) for name, value in conninfo_to_dict(dsn).items()}
+    known = {
+        each.keyword.decode(): (each.val or b"").decode(errors="replace") for each in Conninfo.get_defaults()
+    } | given
+    # Only libpq reads the service file. A service named in the string overrides the environment.
+    named = given if "service" in given else known
+    if named["service"] and not (named.get("host") or named.get("hostaddr")):
+        return f"service {named['service']}"
+    hosts, addresses, ports = (known[name].split(",") for name in ("host", "hostaddr", "port"))
+    found = []
+    for number in range(max(len(hosts), len(addresses))):
+        host, address = (each[number] if number < len(each) else "" for each in (hosts, addresses))
+        name = f"{host} ({address})" if host and address else host or address or "the local socket"
+        found.append(f"{name}:{(ports * (number + 1))[number] or 5432}")
+    return ", ".join(found)
+
+
+class Database:
+    """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable."""
+
+    def __init__(
+        self,
+        dsn: Dsn,
+        *,
+        name: str,
+        pool_size: int = 4,
+        prepared_statements: bool = True,
+        connect_timeout_s: float = 5.0,
+        connection_max_age_s: float = 3_600.0,
+        statement_timeout_s: float = 30.0,
+        on_event_lost: Callable[[str], None] | None = None,
+    ) -> None:
+        self._login = Login(dsn)
+        self._statement_timeout_ms = round(statement_timeout_s * 1000)
+        self._transaction_timeout_s = statement_timeout_s + _REPLY_MARGIN_S
+        self._pool = AsyncConnectionPool(
+            connection_class=Connection,
+            min_size=1,
+            max_size=pool_size,
+            open=False,
+            timeout=connect_timeout_s,
+            reconnect_timeout=connect_timeout_s,
+            max_lifetime=connection_max_age_s,
+            configure=partial(_configure, prepare=prepared_statements),
+            name=name,
+            kwargs={
+                "login": self._login,
+                "on_event_lost": on_event_lost,
+                "autocommit": True,
+                "application_name": name,
+                "connect_timeout": max(2, round(connect_timeout_s)),
+                "client_encoding": "utf8",
+                "prepare_threshold": None,
+                "keepalives_idle": 10,
+                "keepalives_interval": 5,
+                "keepalives_count": 3,
+                "tcp_user_timeout": 30_000,
+            },
+        )
+        self._lender = Lender(self._pool)
+
+    async def __aenter__(self) -> Self:
+        await self._pool.open()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._lender.release()
+        await self._pool.close(timeout=2)
+
+    def pool(self) -> Mapping[str, int]:
+        """Returns psycopg_pool's statistics: connections, and requests that wait for one."""
+        return self._lender.stats()
+
+    async def wait(self, timeout_s: float) -> None:
+        """Waits for a working connection. Raises DatabaseUnavailableError after `timeout_s` seconds."""
+        try:
+            await self._lender.release()
+            await self._pool.wait(timeout=timeout_s)
+        except PoolTimeout as error:
+            failed = self._login.refusal or f"could not be reached within {timeout_s:g} s"
+            raise DatabaseUnavailableError(f"the database at {server_name(self._login.dsn())}: {failed}") from error
+
+    async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
+        """Runs statements in one transaction and one round trip. Returns the rows of each."""
+        texts = [(SQL[name], parameters) for name, parameters in statements]
+        async with self._connection() as connection:
+            if connection.direct and len(texts) == 1:
+                return await connection.exchange.run(texts)
+            settings = [] if connection.direct else [self._settings(local=True)]
+            try:
+                found = await connection.exchange.run([(BEGIN, {}), *settings, *texts, (b"COMMIT", {})])
+            except psycopg.Error:
+                if connection.pgconn.transaction_status == TransactionStatus.INERROR:
+                    # The server skipped the COMMIT as well.
+                    await connection.rollback()
+                raise
+            return found[1 + len(settings) : -1]
+
+    @contextlib.asynccontextmanager
+    async def transaction(self, *, patient: bool = True) -> AsyncIterator["Transaction"]:
+        """Opens a transaction whose later statements depend on the results of earlier ones.
+
+        It waits 2 s for a locked row if `patient`, otherwise 250 ms.
+        """
+        async with self._connection() as connection, connection.transaction():
+            if not (connection.direct and patient):
+                await connection.exchange.run([self._settings(local=True, patient=patient)])
+            yield Transaction(connection.exchange)
+
+    @contextlib.asynccontextmanager
+    async def _connection(self) -> AsyncIterator[Connection]:
+        connection = await self._borrow()
+        try:
+            raise_if_cancelled()
+            # A hung server, or a proxy without its server, still acknowledges every packet but never replies.
+            async with asyncio.timeout(self._transaction_timeout_s):
+                if connection.direct is None:
+                    await self._begin_session(connection)
+                yield connection
+                if connection.pgconn.transaction_status == TransactionStatus.INTRANS:
+                    # pgpool-II looks like a direct connection, but begins a transaction before some statements.
+                    await connection.commit()
+        except ERRORS as error:
+            outage = self._as_outage(error)
+            # A demoted primary still replies, so the pool would never replace its connection.
+            if outage or isinstance(error, STANDBY):
+                await connection.close()
+            raise_if_cancelled()
+            if outage:
+                raise outage from error
+            raise
+        finally:
+            await self._lender.give_back(connection)
+
+    async def _borrow(self) -> Connection:
+        try:
+            return await self._lender.borrow()
+        except ERRORS as error:
+            raise_if_cancelled()
+            if isinstance(error, PoolTimeout) and self._login.refusal:
+                raise errors.InvalidPassword(self._login.refusal) from error
+            raise
+
+    def _as_outage(self, error: Exception) -> Exception | None:
+        """Returns one of UNAVAILABLE for an error that leaves its connection open but unusable; otherwise None."""
+        if isinstance(error, TimeoutError):
+            return TimeoutError(f"the database did not answer within {self._transaction_timeout_s:g} s")
+        if isinstance(error, (errors.DuplicatePreparedStatement, errors.InvalidSqlStatementName)):
+            return psycopg.OperationalError(f"{error}; behind a pooler, set database.prepared_statements to false")
+        # When the server dies at a COMMIT, PgBouncer forwards its reply and then adds an error of its own.
+        return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
+
+    async def _begin_session(self, connection: Connection) -> None:
+        """Finds out whether the connection is direct. If it is, its session gets the relay's settings."""
+        [[(pid, is_standby)]] = await connection.exchange.run([(SQL["session"], {})])
+        # A pooler sends a process id of its own. A standby refuses BEGIN READ WRITE, but not every statement.
+        direct = pid == connection.info.backend_pid and not is_standby
+        if direct:
+            await connection.exchange.run([self._settings(local=False)])
+        connection.direct = direct
+
+    def _settings(self, *, local: bool, patient: bool = True) -> tuple[bytes, Parameters]:
+        return SQL["settings"], {
+            "local": local,
+            "lock_timeout": f"{_LOCK_TIMEOUT_MS if patient else _SHORT_LOCK_TIMEOUT_MS}ms",
+            "statement_timeout": f"{self._statement_timeout_ms}ms",
+            "transaction_timeout": f"{round(self._transaction_timeout_s * 1000)}ms",
+        }
+
+
+class Transaction:
+    """An open transaction."""
+
+    def __init__(self, exchange: Exchange) -> None:
+        self._exchange = exchange
+
+    async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
+        """Runs one statement. Returns its rows."""
+        [rows] = await self._exchange.run([(SQL[name], parameters)])
+        return rows
+
+
+async def _configure(connection: Connection, *, prepare: bool) -> None:
+    """Prepares a new connection without a query: the pool has no timeout for it."""
+    adapt(connection)
+    connection.exchange = Exchange(connection, prepare=prepare)

@@ -1,0 +1,52 @@
+"""Finds the differences between a database's schema and what the migrations build."""
+
+from dataclasses import dataclass
+
+from relay.database.connection.pool import Database
+from relay.database.schema.migration import catalog
+from relay.database.statements import Row
+
+# catalog.sql has only a hash of their definitions, which is not worth showing.
+_HASHED = frozenset({"function", "view"})
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """An object whose definition differs. `wanted` is None if it should not exist, `found` if it does not."""
+
+    kind: str
+    name: str
+    wanted: str | None
+    found: str | None
+
+    @property
+    def sentence(self) -> str:
+        """Says what differs."""
+        label = f"{self.kind} {self.name}"
+        if self.found is None:
+            return f"{label} is missing" + ("" if self.kind in _HASHED else f": {self.wanted}")
+        if self.wanted is None:
+            return f"{label} is not the relay's" + ("" if self.kind in _HASHED else f": {self.found}")
+        if self.kind in _HASHED:
+            return f"{label} has another definition than this version's"
+        return f"{label} is `{self.found}`, not `{self.wanted}`"
+
+
+async def diff_schema(database: Database) -> list[Difference]:
+    """Returns the differences, ordered by kind and name. The database must have this version's migrations.
+
+    Needs no privilege.
+    """
+    _, rows = await database.transact(("print_settings", {}), ("catalog", {}))
+    return differences(rows)
+
+
+def differences(rows: list[Row]) -> list[Difference]:
+    """Returns the differences between the rows of catalog.sql and schema/catalog.txt."""
+    found = {(str(kind), str(name)): str(definition) for kind, name, definition in rows}
+    wanted = catalog()
+    return [
+        Difference(*key, wanted.get(key), found.get(key))
+        for key in sorted(wanted.keys() | found.keys())
+        if wanted.get(key) != found.get(key)
+    ]

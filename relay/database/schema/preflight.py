@@ -1,0 +1,81 @@
+"""Finds what prevents the user from migrating a database before anything is changed, and says what to do."""
+
+from dataclasses import dataclass
+
+from psycopg import AsyncConnection
+
+from relay.database.statements import SQL
+from relay.errors import DatabaseUnavailableError, SchemaError
+
+_TABLE = "r"
+# With hidden rows the applied migrations would seem to be missing.
+HIDDEN = (
+    "row-level security hides rows of outbox.migration from this user: "
+    "ALTER TABLE outbox.migration DISABLE ROW LEVEL SECURITY"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Preflight:
+    """The row of preflight.sql: the state of the database, and what the connected user may do."""
+
+    encoding: str
+    user: str
+    database: str
+    may_create_schema: bool
+    owner: str | None
+    owns: bool
+    migration_kind: str | None
+    hides_migrations: bool
+    tables: list[str]
+    missing_roles: list[str]
+    may_create_roles: bool
+
+    @property
+    def has_migrations(self) -> bool:
+        """Whether outbox.migration exists. Raises SchemaError if it is not a table."""
+        if self.migration_kind not in {None, _TABLE}:
+            raise SchemaError(
+                "outbox.migration is not a table: rename what is there, and restore the table if there was one"
+            )
+        return self.migration_kind is not None
+
+
+async def preflight(connection: AsyncConnection) -> Preflight:
+    """Runs preflight.sql."""
+    [row] = await (await connection.execute(SQL["preflight"])).fetchall()
+    return Preflight(*row)
+
+
+def refuse_database(found: Preflight) -> None:
+    """Raises SchemaError if the encoding cannot be used, or if another application's schema has the name outbox."""
+    # Without a check of the encoding, a single malformed text would fail every claim that includes its row.
+    if found.encoding == "SQL_ASCII":
+        raise SchemaError("the database's encoding is SQL_ASCII, which checks no text; use one with UTF8")
+    if not found.has_migrations and found.tables:
+        raise SchemaError(
+            f"schema outbox of database {found.database} holds {', '.join(found.tables)}, but no table of "
+            "migrations: rename the schema if it is not the relay's, or restore outbox.migration from the backup"
+        )
+
+
+def refuse_user(found: Preflight) -> None:
+    """Raises DatabaseUnavailableError if the user may not create the schema or does not own it."""
+    if found.owner is None and not found.may_create_schema:
+        raise DatabaseUnavailableError(
+            f"user {found.user} may not create the schema outbox: GRANT CREATE ON DATABASE {found.database} "
+            f"TO {found.user}, or run `relay migrate` as a user who may"
+        )
+    if found.owner is not None and not found.owns:
+        raise DatabaseUnavailableError(
+            f"user {found.user} does not own the schema outbox and what is in it: run `relay migrate` as {found.owner}"
+        )
+
+
+def refuse_missing_roles(found: Preflight) -> None:
+    """Raises DatabaseUnavailableError if roles are missing and the user may not create them."""
+    if found.missing_roles and not found.may_create_roles:
+        wanted = " ".join(f"CREATE ROLE {name} NOLOGIN;" for name in found.missing_roles)
+        raise DatabaseUnavailableError(
+            f"user {found.user} may not create roles: run {wanted} as a user who may, then `relay migrate` again"
+        )

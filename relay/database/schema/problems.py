@@ -1,0 +1,85 @@
+"""Finds what keeps a replica from working correctly even though the schema and the privileges are right."""
+
+from dataclasses import dataclass, replace
+
+from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.migration import Comparison
+from relay.errors import SchemaError
+
+_ONCE = "docs/produce/once.md shows how to enqueue an event only once"
+_SENTENCES = {
+    "missing": "{name} outbox.{table} is missing, though its migration is recorded: `relay check --schema` lists all "
+    "that is missing, `relay migrate --sql` prints the statements that create it, and a backup has the rows",
+    "relation": "outbox.{table} is a {name}, not a table: restore the table",
+    "rows": "row-level security hides rows of outbox.{table} from this user: ALTER TABLE outbox.{table} DISABLE ROW "
+    "LEVEL SECURITY, or CREATE POLICY relay ON outbox.{table} TO outbox_relay USING (true)",
+    "policies": "row-level security is on for outbox.{table}: this user sees every row, but producers can only insert "
+    "what a policy lets them",
+    "rule": "rule {name} rewrites the statements on outbox.{table}: DROP RULE {name} ON outbox.{table}",
+    "child": "{name} inherits from outbox.{table}, whose indexes and triggers do not cover its rows: "
+    "ALTER TABLE {name} NO INHERIT outbox.{table}",
+    "unique index": "unique index {name} can drop or refuse the copies that further subscribers get of a job: "
+    "DROP INDEX outbox.{name}; " + _ONCE,
+    "unique constraint": "constraint {name} can drop or refuse the copies that further subscribers get of a job: "
+    "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}; " + _ONCE,
+    "own trigger": "trigger {name} runs before a job is stored, so it can drop the job or one subscriber's copy of it: "
+    "DROP TRIGGER {name} ON outbox.{table}; an AFTER trigger can still check or record jobs",
+    "unlogged": "outbox.{table} is unlogged, so a crash or a failover deletes every job: "
+    "ALTER TABLE outbox.{table} SET LOGGED",
+    "cascade": "foreign key {name} deletes jobs that were not delivered, together with the row that they refer to: "
+    "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}",
+    "trigger": "trigger {name} of outbox.{table} does not fire: ALTER TABLE outbox.{table} ENABLE TRIGGER {name}",
+    "read-only": "new sessions are read-only, so applications cannot insert jobs: {name}; some managed services set "
+    "this while the disk is almost full: enlarge it first",
+    "role": "the role {name} does not exist: run `relay migrate`, which creates it with its grants",
+}
+_REUSED_IDS = (
+    "outbox.{table} would give the id {next} again, though ids up to {highest} were used: the database would refuse "
+    "new rows, or new jobs would overtake older ones; run `relay advance-ids`"
+)
+STANDBY_ADVICE = (
+    "name the primary in database.dsn, or all hosts and target_session_attrs=read-write; if there is none, a "
+    "superuser's SELECT pg_promote() makes this server the primary"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """A problem and its remedy. `stops` means that no replica may run with it. Without `fault` it is only a warning."""
+
+    sentence: str
+    stops: bool
+    fault: bool
+
+
+async def catalog_problems(transaction: Transaction) -> list[Problem]:
+    """Returns the problems that the catalog shows, those that stop a replica first. Needs no privilege."""
+    return [
+        Problem(_SENTENCES[kind].format(table=table, name=name), stops, fault=kind not in {"policies", "read-only"})
+        for kind, table, name, stops in await transaction.fetch("problems", {})
+    ]
+
+
+async def sequence_problems(transaction: Transaction) -> list[Problem]:
+    """Returns the sequences that would give ids again. Needs the privileges of a replica."""
+    return [
+        Problem(_REUSED_IDS.format(table=table, next=next_, highest=highest), stops=True, fault=True)
+        for table, next_, highest in await transaction.fetch("sequences", {})
+    ]
+
+
+async def add_problems(comparison: Comparison, transaction: Transaction) -> Comparison:
+    """Returns the comparison, marked as not usable if a problem stops a replica."""
+    if not comparison.usable:
+        return comparison
+    stopping = [each.sentence for each in await catalog_problems(transaction) if each.stops]
+    stopping = stopping or [each.sentence for each in await sequence_problems(transaction)]
+    return replace(comparison, sentence="; ".join(stopping), usable=False) if stopping else comparison
+
+
+async def refuse_problems(comparison: Comparison, database: Database) -> None:
+    """Raises SchemaError if a problem stops a replica."""
+    async with database.transaction() as transaction:
+        found = await add_problems(comparison, transaction)
+    if not found.usable:
+        raise SchemaError(found.sentence)

@@ -1,0 +1,95 @@
+"""Builds the SQL that applies migrations to a database in use: it takes their locks and runs their files.
+
+A released file is never edited. So what it needs on a database with rows and producers is added here, for
+`relay migrate` and for the script of `relay migrate --sql` alike.
+"""
+
+import re
+from collections.abc import Sequence
+
+from psycopg import sql
+
+from relay.database.schema.migration import Migration, migrations
+from relay.database.statements import SQL
+from relay.errors import SchemaError
+
+CREATE_SCHEMA = b"CREATE SCHEMA IF NOT EXISTS outbox;"
+CREATE_TABLE = b"""
+CREATE TABLE IF NOT EXISTS outbox.migration (
+    version              integer     NOT NULL,
+    name                 text        NOT NULL,
+    checksum             text        NOT NULL,
+    old_replicas_may_run boolean     NOT NULL,
+    applied_at           timestamptz NOT NULL DEFAULT now(),
+    CONSTRAINT migration_pkey PRIMARY KEY (version)
+);
+"""
+#: This migration refuses infinite times, so finite_times.sql runs before it.
+NEEDS_FINITE_TIMES = "0011_times"
+# The first of these two migrations refuses topics that producers of schema 9 may use, and the second allows them again.
+# So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
+# it runs again in its own turn.
+_CORRECTED_BY = {"0021_events": "0033_event_topics"}
+
+_RECORD = sql.SQL(
+    "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
+)
+_NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}")
+# The statements that close a table to writers, and those that close it to readers too. A test compares what they find
+# with pg_locks, for each migration.
+_CLOSES_TO_WRITERS = re.compile(
+    r"\b(?:(?:CREATE|REPLACE) TRIGGER [^;]*?|CREATE (?:UNIQUE )?INDEX (?!CONCURRENTLY)\w+ )ON outbox\.(\w+)"
+)
+_CLOSES_TO_ALL = re.compile(r"\b(?:ALTER TABLE|DROP TRIGGER [^;]*?\bON) outbox\.(\w+)\b(?! VALIDATE CONSTRAINT)")
+
+
+def record(migration: Migration) -> sql.Composed:
+    """Returns the statement that records a migration as applied."""
+    return _RECORD.format(migration.version, migration.name, migration.checksum, migration.old_replicas_may_run)
+
+
+def tables_to_lock(some: Sequence[Migration]) -> tuple[set[str], set[str]]:
+    """Returns the tables that these migrations close to writers, and those among them that they close to readers too.
+
+    Some of the tables may not exist yet.
+    """
+    text = "\n".join(each.sql.decode() for each in some)
+    exclusive = set(_CLOSES_TO_ALL.findall(text))
+    return exclusive | set(_CLOSES_TO_WRITERS.findall(text)), exclusive
+
+
+def locks(some: Sequence[Migration]) -> list[bytes]:
+    """Returns the statements that take the locks of these migrations, at the start of their transaction."""
+    tables, exclusive = tables_to_lock(some)
+    if not tables:
+        return []
+    # Producers read outbox.destination inside their INSERT, so they must be kept out of outbox.job first.
+    if "destination" in exclusive:
+        tables.add("job")
+    named = _NAME_TABLES.format(",".join(sorted(tables)), ",".join(sorted(exclusive)))
+    return [named.as_bytes(), SQL["lock_tables"]]
+
+
+def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[Migration]:
+    """Returns the migrations whose files run in the transaction of `migration`, on the way to `wanted`."""
+    return [migration, *(each for each in wanted if each.name == _CORRECTED_BY.get(migration.name))]
+
+
+def script(after: int = 0) -> str:
+    """Returns the migrations after number `after` as one SQL script, for another tool to run in a transaction.
+
+    The script also records each of them in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError if
+    there is none.
+    """
+    wanted = [m for m in migrations() if m.version > after]
+    if not wanted:
+        raise SchemaError(f"no migration after {after}: this version's last is {migrations()[-1].name}")
+    # With this setting off, as a role may have it, a backslash in a pattern would mean something else.
+    parts = [b"SET LOCAL standard_conforming_strings = on;"]
+    parts += [each.strip() + b";" for each in locks(wanted)] if after else [CREATE_SCHEMA + CREATE_TABLE.rstrip()]
+    for migration in wanted:
+        parts.append(record(migration).as_bytes() + b";")
+        if after and migration.name == NEEDS_FINITE_TIMES:
+            parts.append(SQL["finite_times"].strip() + b";")
+        parts.append(migration.sql.strip())
+    return b"\n\n".join(parts).decode() + "\n"

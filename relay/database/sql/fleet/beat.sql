@@ -1,0 +1,68 @@
+-- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
+-- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
+--
+-- `knows` is whether that replica has read this one's row; see relay/rules/shares.py. `held` has the end of each wait
+-- that a receiver requested from another replica by Retry-After, in seconds since the epoch. `resumed` has the
+-- destinations for which an operator ended all waits within the last 15 s (resume_now.sql), and when. Their waits are
+-- missing in `held`, since another replica may not have read that yet.
+--
+-- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
+-- see relay/database/store/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
+--
+-- It also ends the pauses whose time is over (pause_set.sql) and wakes the replicas for these destinations (wake.sql).
+-- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_failed.sql has work; it is read
+-- here, so that an idle replica needs no statement for it.
+--
+-- locks   this replica's row, which no other session locks; destinations, SKIP LOCKED.
+-- index   replica_pkey; destination_pkey. The update changes no index (HOT).
+-- order   name.
+WITH beat AS (
+    UPDATE outbox.replica r
+       -- least() ignores NULL, and replaces a time in the future, from which the clock was set back.
+       SET seen_at = now(), joined_at = least(r.joined_at, now()), state = %(state)s,
+           fingerprint = %(fingerprint)s, fingerprints = coalesce(%(fingerprints)s, r.fingerprints)
+     WHERE r.name = %(name)s AND r.seen_at > now() - interval '15 s'
+    RETURNING r.name, r.joined_at, r.fingerprint
+),
+ended AS (
+    UPDATE outbox.destination d
+       SET paused_at = NULL, paused_until = NULL, paused_why = NULL, failing_since = NULL
+     WHERE d.name = ANY (ARRAY(SELECT k.name
+                                 FROM outbox.destination k
+                                WHERE k.paused_until <= now()
+                                  FOR UPDATE SKIP LOCKED))
+    RETURNING d.name
+),
+recorded AS (
+    INSERT INTO outbox.operation (actor, verb, destination, detail)
+    SELECT %(name)s, 'resume', e.name, '{"why": "the pause was limited"}' FROM ended e
+),
+flag AS MATERIALIZED (
+    -- Read in the last SELECT, since an unread CTE is not executed.
+    SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint) AS value
+     WHERE %(idle)s::boolean
+)
+SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
+       (SELECT jsonb_object_agg(s.key, s.value -> 'until')
+          FROM jsonb_each(r.state) s
+         WHERE s.value ->> 'breaker' = 'held' AND r.name <> b.name
+           AND NOT EXISTS (SELECT
+                             FROM outbox.destination d
+                            WHERE d.name = s.key AND d.resumed_at > now() - interval '15 s')) AS held,
+       CASE WHEN r.name = b.name
+            THEN ARRAY(SELECT unnest(o.destinations)
+                         FROM outbox.replica o
+                        WHERE o.seen_at > now() - interval '15 s' AND o.name <> b.name AND o.fingerprint <> b.fingerprint
+                    INTERSECT
+                       SELECT unnest(r.destinations)
+                        ORDER BY 1)
+       END AS to_compare,
+       (SELECT count(pg_notify('outbox', e.name)) FROM ended e) AS woken,
+       (SELECT jsonb_object_agg(d.name, extract(epoch FROM d.resumed_at))
+          FROM outbox.destination d
+         WHERE d.resumed_at > now() - interval '15 s') AS resumed,
+       (SELECT f.value FROM flag f) AS idle,
+       EXISTS (SELECT FROM outbox.routing_failure) AS routing_failed
+  FROM beat b
+  JOIN outbox.replica r ON r.seen_at > now() - interval '15 s'
+ ORDER BY r.name

@@ -1,0 +1,1 @@
+"""What a running replica reads and writes, as methods that take and return values."""

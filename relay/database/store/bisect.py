@@ -1,0 +1,40 @@
+"""Applies a transaction to many rows, and leaves out those that another session has locked."""
+
+from collections.abc import Awaitable, Sequence
+from typing import Protocol, TypeVar
+
+from relay.database.connection.faults import CONFLICTS
+from relay.errors import LaneContentionError
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+_Item_contra = TypeVar("_Item_contra", contravariant=True)
+_Result_co = TypeVar("_Result_co", covariant=True)
+
+
+class Apply(Protocol[_Item_contra, _Result_co]):
+    """Runs one transaction for some items. `patient` is passed on to `Database.transaction`."""
+
+    def __call__(self, some: Sequence[_Item_contra], *, patient: bool) -> Awaitable[Sequence[_Result_co]]: ...
+
+
+async def bisect(items: Sequence[Item], apply: Apply[Item, Result], locked: list[Item] | None = None) -> list[Result]:
+    """Applies a transaction to all items but the locked ones, which are appended to `locked`. Returns its results.
+
+    The first try has all items and the long lock timeout. After a conflict, the two halves are tried one after the
+    other with the short timeout, and are halved again down to single items. So a locked row costs a few short waits,
+    and the other items go through.
+    """
+    batches, results, patient = [items] if items else [], list[Result](), True
+    while batches:
+        batch = batches.pop()
+        try:
+            results += await apply(batch, patient=patient)
+        except (*CONFLICTS, LaneContentionError):
+            patient = False
+            if len(batch) > 1:
+                middle = len(batch) // 2
+                batches += [batch[middle:], batch[:middle]]
+            elif locked is not None:
+                locked += batch
+    return results

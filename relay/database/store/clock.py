@@ -1,0 +1,49 @@
+"""The database's clock, carried forward by this process's monotonic clock."""
+
+import time
+
+from relay.database.connection.pool import Database, Transaction
+
+#: The difference between the two clocks, in seconds, above which `relay check`, the log and an alert report it.
+TOLERANCE_S = 60.0
+# After a slower reply it is too uncertain when the database read its clock.
+_SLOWEST_REPLY_S = 2.0
+
+
+class Clock:
+    """The time in signatures: the database's, so that all replicas agree whatever their own clocks say.
+
+    Before the first comparison it is this machine's time.
+    """
+
+    def __init__(self) -> None:
+        self._epoch_at_zero_s = time.time() - time.monotonic()
+        #: How many seconds this machine's clock is ahead of the database's; None before the first comparison.
+        self.offset_s: float | None = None
+
+    def epoch_s(self) -> float:
+        """Returns the database's time now, in seconds since the epoch."""
+        return time.monotonic() + self._epoch_at_zero_s
+
+    async def compare(self, transaction: Transaction) -> None:
+        """Reads the database's clock."""
+        sent_s = time.monotonic()
+        [(database_epoch_s,)] = await transaction.fetch("clock", {})
+        received_s = time.monotonic()
+        if received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None:
+            return
+        self._epoch_at_zero_s = database_epoch_s - (sent_s + received_s) / 2
+        self.offset_s = time.time() - self.epoch_s()
+
+    @property
+    def differs(self) -> bool:
+        """Whether the two clocks differ by more than TOLERANCE_S."""
+        return abs(self.offset_s or 0.0) > TOLERANCE_S
+
+
+async def offset_s(database: Database) -> float:
+    """Returns how many seconds this machine's clock is ahead of the database's."""
+    clock = Clock()
+    async with database.transaction() as transaction:
+        await clock.compare(transaction)
+    return clock.offset_s or 0.0

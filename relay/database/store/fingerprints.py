@@ -1,0 +1,78 @@
+"""The fingerprints that a replica publishes in outbox.replica, and the disagreements among those of all."""
+
+import asyncio
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from relay.database.statements import Parameters, Row
+from relay.model.destination import Destination
+from relay.model.fleet import Disagreement, Fingerprint
+from relay.rules.fingerprints import ROLLOUT_S, Target, disagreement, fingerprint_of_all, fingerprints_of, target
+
+#: The statement whose rows `disagreements` reads.
+FINGERPRINTS: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})
+# The next beat waits for `update`. So after this time, `update` leaves the remaining destinations to its next call.
+_BUDGET_S = 0.5
+
+
+class Fingerprints:
+    """This replica's fingerprints, which a thread computes because they are slow.
+
+    Replicas with the same configuration need only `of_all`. The fingerprint of a single destination costs a hash for
+    each URL and secret. So it is computed only while another replica has that destination and a different `of_all`.
+    """
+
+    def __init__(self) -> None:
+        #: The fingerprint of all destinations. It stays until a new one is ready, so that no comparison starts over.
+        self.of_all: str | None = None
+        #: The fingerprints of single destinations, by name. A change replaces the whole value.
+        self.of_each: Mapping[str, Mapping[str, object]] = {}
+        self._targets: Mapping[str, Target] = {}
+        self._salt = ""
+        self._outdated = True
+
+    def configure(self, destinations: Sequence[Destination]) -> None:
+        """Forgets the fingerprints of the destinations whose URL or secrets have changed."""
+        before, self._targets = self._targets, {each.name: target(each) for each in destinations}
+        self._outdated |= before != self._targets
+        self._keep({name for name in self.of_each if self._targets.get(name) == before[name]})
+
+    def use_salt(self, salt: str) -> None:
+        """Forgets the fingerprints that were computed with another salt."""
+        if salt != self._salt:
+            self.of_all, self.of_each, self._salt, self._outdated = None, {}, salt, True
+
+    async def update(self, to_compare: Collection[str], now_epoch_s: float, *, alone: bool) -> None:
+        """Computes what is missing for the destinations `to_compare`, and forgets the others' fingerprints."""
+        until_s = time.monotonic() + _BUDGET_S
+        self._keep(set(to_compare))
+        # Once `of_all` is published, it must follow the configuration even while no other replica compares it.
+        if self._outdated and not (alone and self.of_all is None):
+            targets = self._targets
+            self.of_all = await asyncio.to_thread(fingerprint_of_all, targets, self._salt)
+            # `configure` may be called during each wait.
+            self._outdated = targets != self._targets
+        for name in to_compare:
+            if name in self.of_each or (compared := self._targets.get(name)) is None:
+                continue
+            found = await asyncio.to_thread(fingerprints_of, name, compared, self._salt)
+            if compared == self._targets.get(name):
+                self.of_each = {**self.of_each, name: {**found, "since": now_epoch_s}}
+            if time.monotonic() > until_s:
+                break
+
+    def _keep(self, names: set[str]) -> None:
+        if self.of_each.keys() - names:
+            self.of_each = {name: each for name, each in self.of_each.items() if name in names}
+
+
+def disagreements(rows: Iterable[Row]) -> dict[str, Disagreement]:
+    """Returns the destinations about which live replicas have disagreed for longer than a rollout takes.
+
+    `rows` are the result of the statement FINGERPRINTS.
+    """
+    found = {
+        name: disagreement([Fingerprint(replica, url, frozenset(keys), age_s) for replica, url, keys, age_s in each])
+        for name, each in rows
+    }
+    return {name: each for name, each in found.items() if each is not None}

@@ -1,0 +1,256 @@
+"""The pipeline's statements: one method for each, with values as arguments and results."""
+
+import itertools
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.store import lanes, rows
+from relay.database.store.bisect import bisect
+from relay.model.claim import Claimed, Deleted, FirstDue, Range, Reclaimed, Settled
+from relay.model.delivery import Job, Settlement, Token
+from relay.model.destination import Destination
+
+_CLAIM_TRIES = 4
+
+
+class Store:
+    """The statements of one replica.
+
+    `locked_by` is the name of this replica, which no other process may ever use. The column `locked_by` has that name,
+    a space, and the serial number of the statement that took the lease. So no two leases are equal, even if a crash of
+    the database loses one. Without `keep_done` a settle deletes delivered jobs.
+    """
+
+    def __init__(self, database: Database, *, locked_by: str, lease_s: float, keep_done: bool = True) -> None:
+        self._database = database
+        #: Whether delivered jobs stay in the table.
+        self.keep_done = keep_done
+        self._replica = locked_by
+        self._serials = itertools.count(1)
+        self._lease_s = float(lease_s)
+
+    async def claim(self, ranges: Sequence[Range], *, payload_bytes: int) -> Claimed:
+        """Starts due jobs of `ranges`, up to each destination's free capacity and `payload_bytes` of payloads in all.
+
+        Another claim may be starting a job of the same lane, if a lower id was committed late. After such a conflict
+        this tries again. The last tries read only one row of each range. Raises one of CONFLICTS if all tries fail.
+        """
+
+        async def execute(lease: rows.Parameters, *, narrow: bool) -> list[rows.Row]:
+            parameters = {**rows.claim_parameters(ranges, narrow=narrow), **lease}
+            [found] = await self._database.transact(("claim", parameters))
+            return found
+
+        return await self._claim(execute, payload_bytes)
+
+    async def claim_within(self, totals: Mapping[str, int], ranges: Sequence[Range], *, payload_bytes: int) -> Claimed:
+        """Starts due jobs as `claim` does, for destinations that have a limit for the whole fleet.
+
+        `totals` says for each destination how many jobs all replicas together may run.
+        """
+        left: dict[str, int | None] = {}
+
+        async def execute(lease: rows.Parameters, *, narrow: bool) -> list[rows.Row]:
+            async with self._database.transaction(patient=False) as transaction:
+                names = [name for (name,) in await transaction.fetch("total_locks", {"names": list(totals)})]
+                limits = {"names": names, "totals": [totals[name] for name in names]}
+                left.update({**dict.fromkeys(totals), **dict(await transaction.fetch("total_left", limits))})
+                some = [replace(r, free=min(r.free, free)) for r in ranges if (free := left[r.destination])]
+                parameters = {**rows.claim_parameters(some, narrow=narrow), **lease}
+                return await transaction.fetch("claim", parameters) if some else []
+
+        return replace(await self._claim(execute, payload_bytes), left=left)
+
+    async def claim_few(self, name: str, *, width: int) -> tuple[list[Job], bool]:
+        """Starts due jobs of a destination, at most `width` in each of its eight ranges.
+
+        Also returns whether `claim` may find more. Raises one of CONFLICTS at the first conflict.
+        """
+        locked_by, sent_s = self._next_lease(), time.monotonic()
+        claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self._lease_s}
+        [found] = await self._database.transact(("claim_few", claim))
+        return rows.claimed_few(found, locked_by, sent_s, width=width)
+
+    async def _claim(self, execute: Callable[..., Awaitable[Sequence[rows.Row]]], payload_bytes: int) -> Claimed:
+        """Executes claim.sql with a new lease, and tries again after a conflict."""
+        for tries in range(1, _CLAIM_TRIES + 1):
+            locked_by, sent_s = self._next_lease(), time.monotonic()
+            lease = {"locked_by": locked_by, "lease_s": self._lease_s, "payload_bytes": payload_bytes}
+            try:
+                found = await execute(lease, narrow=tries > 2)
+            except CONFLICTS:
+                if tries == _CLAIM_TRIES:
+                    raise
+            else:
+                return rows.claimed(found, locked_by, sent_s)
+        raise AssertionError("the last try returns or raises")
+
+    async def first_due(self) -> tuple[list[FirstDue], float]:
+        """Returns the ranges with due rows, and the seconds until the next job becomes due.
+
+        The seconds are infinite if no job is scheduled. Paused destinations are left out.
+        """
+        [found] = await self._database.transact(("first_due", {}))
+        return rows.first_due(found)
+
+    async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
+        """Writes outcomes and advances their lanes, in one transaction and one round trip.
+
+        The outcome of a claim that is no longer this replica's changes nothing and is missing from the result.
+
+        A `patient` settle waits 500 ms for a row that another session has locked, any other 20 ms. After that it raises
+        one of CONFLICTS and writes nothing. A `patient` settle also does so if an event cannot be written.
+        """
+        batch = sorted(settlements, key=lambda s: s.job.id)
+        written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
+        outcomes = {**written, **rows.failure_parameters(batch), "replica": self._replica}
+        touched, locked_by = rows.lanes_of(batch), self._next_lease()
+        lanes_touched = {**rows.lane_parameters(touched), "locked_by": locked_by, "lease_s": self._lease_s}
+        advance = [("settle_lanes", lanes_touched)] if touched else []
+        gone = {s.job.destination: s.failure.detail for s in batch if s.pauses and s.failure}
+        pauses = [("pause", {"name": name, "why": why, "actor": self._replica}) for name, why in sorted(gone.items())]
+        dead = [s.job.id for s in batch if s.status == "dead"]
+        # Before the pauses, whose events are required too.
+        events = [("dead_events", {"ids": dead, "required": patient})] if dead or gone else []
+        # Other replicas may be able to send released jobs sooner.
+        released = {s.job.destination for s in batch if not (s.charged or s.pauses)}
+        wakes = [("wake", {"destinations": sorted(released)})] if released else []
+        sent_s = time.monotonic()
+        settle = "settle_done" if self.keep_done and all(s.status == "done" for s in batch) else "settle"
+        ours, *found = await self._database.transact((settle, outcomes), *advance, *events, *pauses, *wakes)
+        return rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s)
+
+    async def renew(self, tokens: Sequence[Token]) -> tuple[set[int], set[int]]:
+        """Extends leases. Returns the ids of those extended and of those lost.
+
+        Ids in neither set have a locked row, and can be tried again.
+        """
+        leases = rows.token_parameters(tokens)
+        [extended] = await self._database.transact(("renew", {**leases, "lease_s": self._lease_s}))
+        renewed = {id_ for (id_,) in extended}
+        if len(renewed) == len(tokens):
+            return renewed, set()
+        [lost] = await self._database.transact(("lost_leases", leases))
+        return renewed, {id_ for (id_,) in lost}
+
+    async def expired_leases(self, destinations: Sequence[Destination], *, limit: int) -> tuple[list[Token], float]:
+        """Returns claims with an expired lease whose row is not locked, at most `limit` of each destination.
+
+        Also returns for how many seconds no lease can expire: a third of a lease if no job is running, otherwise 0.
+        """
+        parameters = {"destinations": [each.name for each in destinations], "limit": limit}
+        [found] = await self._database.transact(("expired_leases", parameters))
+        if found == [(None, None, None)]:
+            return [], self._lease_s / 3
+        return [(id_, claims, locked_by) for id_, claims, locked_by in found], 0.0
+
+    async def reclaim(self, destinations: Sequence[Destination], expired: Collection[Token]) -> list[Reclaimed]:
+        """Reclaims the jobs of these claims if their leases are still expired. Locked jobs are left as they are."""
+        policy = {**rows.policy_parameters(destinations), "lease_s": self._lease_s}
+
+        async def reclaim_some(some: Sequence[Token], *, patient: bool) -> list[Reclaimed]:
+            async with self._database.transaction(patient=patient) as transaction:
+                found = await transaction.fetch("reclaim", {**rows.token_parameters(some), **policy})
+                reclaimed = [Reclaimed(*row) for row in found]
+                if dead := [job.id for job in reclaimed if job.status == "dead"]:
+                    await transaction.fetch("dead_events", {"ids": dead, "required": False})
+                touched = {(job.destination, job.entity_key) for job in reclaimed if job.entity_key is not None}
+                await lanes.unblock(transaction, touched)
+            return reclaimed
+
+        return await bisect(sorted(expired), reclaim_some)
+
+    async def repair_stranded(self, after: lanes.Lane, *, limit: int) -> tuple[list[lanes.Lane], lanes.Lane]:
+        """Checks up to `limit` lanes after the lane `after`, and unblocks those that are stranded.
+
+        Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
+        """
+        parameters = {"after_destination": after[0], "after_entity_key": after[1], "limit": limit}
+        [found] = await self._database.transact(("stranded", parameters))
+
+        async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
+            async with self._database.transaction(patient=patient) as transaction:
+                return sorted(await lanes.unblock(transaction, some))
+
+        repaired = await bisect([(name, key) for name, key, stranded, _ in found if stranded], unblock)
+        return repaired, next(((name, key) for name, key, _, more in found if more), ("", ""))
+
+    async def report_blocked(
+        self, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int
+    ) -> tuple[str, int]:
+        """Writes events about dead jobs that have held back others for too long: at most `limit`, after job `after`.
+
+        Returns the job after which to continue; ("", 0) is the start.
+        """
+        parameters = {
+            "destinations": [each.name for each in destinations],
+            "blocked_after_s": [each.blocked_after_s for each in destinations],
+            "after_destination": after[0],
+            "after_id": after[1],
+            "limit": limit,
+        }
+        [[(_, name, id_)]] = await self._database.transact(("blocked_events", parameters))
+        return name or "", id_ or 0
+
+    async def unblock_lanes(self, destinations: Sequence[str], *, limit: int) -> int:
+        """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
+
+        Handles at most `limit` dead jobs, and returns their number. Locked lanes are left for a later call.
+        """
+        parameters = {"destinations": list(destinations), "limit": limit}
+        [blocking] = await self._database.transact(("blocking_dead", parameters))
+
+        async def unblock(some: Sequence[rows.DeadJob], *, patient: bool) -> list[rows.Row]:
+            # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
+            touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
+            async with lanes.locked(self._database, touched, patient=patient) as transaction:
+                return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
+
+        return len(await bisect([rows.DeadJob(*row) for row in blocking], unblock))
+
+    async def retain_jobs(
+        self, age_s: float, *, limit: int, after: datetime | None = None, destinations: Sequence[str] = ()
+    ) -> Deleted:
+        """Deletes at most `limit` done and discarded jobs that are older than `age_s` and finished after `after`.
+
+        If `destinations` are given, it reads the next `limit` finished jobs of all destinations, and deletes those
+        that belong to the given ones. The result then counts the jobs that were read.
+        """
+        return await self._retain("retain_own" if destinations else "retain_jobs", age_s, limit, after, destinations)
+
+    async def retain_attempts(self, age_s: float, *, limit: int, after: datetime | None = None) -> Deleted:
+        """Deletes at most `limit` failed attempts that are older than `age_s`, starting at the time `after`."""
+        return await self._retain("retain_attempts", age_s, limit, after, ())
+
+    async def _retain(self, name: str, age_s: float, limit: int, after: datetime | None, of: Sequence[str]) -> Deleted:
+        parameters = {"age_s": float(age_s), "limit": limit, "after": after, "destinations": list(of)}
+        [[row]] = await self._database.transact((name, parameters))
+        return Deleted(*row)
+
+    async def retain_dead(self, age_s: float, *, limit: int) -> Counter[str]:
+        """Deletes at most `limit` dead jobs older than `age_s` and unblocks their lanes. Counts them by destination.
+
+        Locked jobs and lanes are left for a later call.
+        """
+        [old] = await self._database.transact(("old_dead", {"age_s": float(age_s), "limit": limit}))
+
+        async def delete(some: Sequence[rows.DeadJob], *, patient: bool) -> list[rows.Row]:
+            holding = {job.id: (job.destination, job.entity_key) for job in some if job.entity_key is not None}
+            ids = {"ids": [job.id for job in some], "holding_ids": list(holding)}
+            async with lanes.locked(self._database, set(holding.values()), patient=patient) as transaction:
+                return await transaction.fetch("retain_dead", {**ids, "age_s": float(age_s)})
+
+        return Counter(destination for (destination,) in await bisect([rows.DeadJob(*row) for row in old], delete))
+
+    def _next_lease(self) -> str:
+        """Returns the `locked_by` for the leases of one statement, a new one each time that it is sent."""
+        return f"{self._replica} {next(self._serials):x}"
+
+    async def set_idle(self, *, idle: bool) -> None:
+        """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""
+        await self._database.transact(("idle", {"idle": idle}))

@@ -1,0 +1,160 @@
+"""Converts between rows and parameters of the SQL statements and values of the model. Pure."""
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from psycopg.types.json import Jsonb
+
+from relay.database.statements import Parameters, Row
+from relay.model.claim import Claimed, Cursor, FirstDue, Range, Scanned, Settled
+from relay.model.delivery import Failure, Job, Settlement, Token
+from relay.model.destination import Destination
+
+
+class DeadJob(NamedTuple):
+    """A row of blocking_dead.sql or old_dead.sql. `entity_key` is None if the job does not block its lane."""
+
+    id: int
+    destination: str
+    entity_key: str | None
+
+
+def claim_parameters(ranges: Sequence[Range], *, narrow: bool) -> Parameters:
+    """Returns the ranges as parameters of claim.sql. With `narrow`, the claim reads only one row of each range."""
+    return {
+        "destinations": [r.destination for r in ranges],
+        "priorities": [r.priority for r in ranges],
+        "retries": [r.retries for r in ranges],
+        "free": [r.free for r in ranges],
+        "retries_free": [r.retries_free for r in ranges],
+        "widths": [1 if narrow else r.width for r in ranges],
+        "after_run_at": [r.after.run_at for r in ranges],
+        "after_id": [r.after.id for r in ranges],
+        "max_bytes": [r.payload_bytes for r in ranges],
+    }
+
+
+def claimed(rows: Sequence[Row], locked_by: str, sent_s: float) -> Claimed:
+    """Converts the rows of claim.sql, which was sent as `locked_by` at `sent_s` (monotonic).
+
+    Rows with an id are started jobs, the others are scanned ranges.
+    """
+    jobs = [_job(row, locked_by, sent_s) for row in rows if row[0] is not None]
+    scanned = [
+        Scanned(destination, priority, count, Cursor(last_run_at, last_id), retries)
+        for _, destination, *_, priority, count, last_run_at, last_id, retries, _ in (r for r in rows if r[0] is None)
+    ]
+    return Claimed(jobs, scanned)
+
+
+def claimed_few(rows: Sequence[Row], locked_by: str, sent_s: float, *, width: int) -> tuple[list[Job], bool]:
+    """Converts the rows of claim_few.sql to the started jobs, and whether others may be due."""
+    jobs = [_job(row, locked_by, sent_s) for row in rows if row[0] is not None]
+    due = rows[0][-2]
+    return jobs, due >= width or due > len(jobs)
+
+
+def first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
+    """Converts the rows of first_due.sql. Its last row has the seconds until the next job becomes due."""
+    *due, (*_, next_due_s) = rows
+    found = [FirstDue(name, priority, retries, Cursor(at, id_ - 1)) for name, priority, retries, at, id_, _ in due]
+    return found, math.inf if next_due_s is None else next_due_s
+
+
+def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
+    """Returns a started job from the first columns of a row of claim.sql, claim_few.sql or settle_lanes.sql."""
+    (
+        id_, destination, topic, entity_key, idempotency_key, content_type, body, headers, attempts, claims,
+        max_attempts, traceparent, tracestate, redrive, waited_s, *_,
+    ) = row  # fmt: skip
+    return Job(
+        id_, destination, topic, entity_key, idempotency_key, content_type, body, headers or {}, attempts, claims,
+        max_attempts, traceparent, tracestate, redrive, chained, locked_by, sent_s - waited_s,
+    )  # fmt: skip
+
+
+def token_parameters(tokens: Sequence[Token]) -> Parameters:
+    """Returns the fencing tokens of the claims that a statement is about."""
+    return {
+        "ids": [id_ for id_, _, _ in tokens],
+        "claims": [claims for _, claims, _ in tokens],
+        "locked_by": [locked_by for _, _, locked_by in tokens],
+    }
+
+
+def outcome_parameters(batch: Sequence[Settlement], *, keep_done: bool = True, patient: bool = True) -> Parameters:
+    """Returns what settle.sql writes to outbox.job, and how long it may wait for a row lock."""
+    return {
+        **token_parameters([s.job.token for s in batch]),
+        "keep_done": keep_done,
+        "lock_timeout": "500ms" if patient else "20ms",
+        "statuses": [s.status for s in batch],
+        "delays_s": [-(s.duration_s or 0.0) if s.status == "done" else s.delay_s for s in batch],
+        "charged": [s.charged for s in batch],
+        "holds_lane": [s.status == "pending" or s.holds_lane for s in batch],
+        "answers": [s.answer and str(s.answer) for s in batch],
+    }
+
+
+def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
+    """Returns what settle.sql writes to outbox.attempt."""
+    failed: list[tuple[int, int, Failure]] = [
+        (ordinal, s.job.attempts, s.failure) for ordinal, s in enumerate(batch, 1) if s.failure is not None
+    ]
+    failures = [failure for _, _, failure in failed]
+    return {
+        "failed_ordinals": [ordinal for ordinal, _, _ in failed],
+        "failed_attempts": [attempts for _, attempts, _ in failed],
+        "error_classes": [f.error_class.value for f in failures],
+        # PostgreSQL's text cannot contain NUL, and no answer of a receiver may prevent its outcome from being written.
+        "details": [f.detail.replace("\0", "\ufffd") for f in failures],
+        "http_statuses": [f.status for f in failures],
+        "durations_s": [f.duration_s for f in failures],
+        "responses": [f.response for f in failures],
+        "trace_ids": [f.trace_id for f in failures],
+    }
+
+
+def lane_parameters(lanes: Mapping[tuple[str, str], bool]) -> Parameters:
+    """Returns lanes for settle_lanes.sql, sorted, each with whether its next job may start here."""
+    ordered = sorted(lanes.items())
+    return {
+        "destinations": [destination for (destination, _), _ in ordered],
+        "entity_keys": [entity_key for (_, entity_key), _ in ordered],
+        "chains": [chain for _, chain in ordered],
+    }
+
+
+def lanes_of(batch: Sequence[Settlement]) -> dict[tuple[str, str], bool]:
+    """Returns the lanes of a batch, each with whether its next job may start here."""
+    return {(s.job.destination, s.job.entity_key): s.chain for s in batch if s.job.entity_key is not None}
+
+
+def settled(
+    rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float
+) -> Settled:
+    """Converts the rows of settle.sql and settle_lanes.sql, sent as `locked_by` at `sent_s` (monotonic)."""
+    chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch if s.chain}
+    started, due = list[Job](), list[str]()
+    for row in lanes:
+        _, destination, _, entity_key, *_, is_started = row
+        if is_started:
+            started.append(_job(row, locked_by, sent_s, chained[destination, entity_key]))
+        else:
+            due.append(destination)
+    return Settled(frozenset(batch[ordinal - 1].job.token for (ordinal,) in rows), started, due)
+
+
+def policy_parameters(destinations: Sequence[Destination]) -> Parameters:
+    """Returns the policy of each destination for reclaim.sql."""
+    return {
+        "destinations": [d.name for d in destinations],
+        "max_attempts": [d.retry.max_attempts for d in destinations],
+        "blocks": [d.on_dead == "block" for d in destinations],
+    }
+
+
+def as_jsonb(value: object) -> object:
+    """Wraps a value for a parameter of type jsonb."""
+    return Jsonb(value)

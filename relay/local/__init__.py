@@ -1,0 +1,1 @@
+"""The tools for local development: a receiver, a private PostgreSQL, and the processes around them."""

@@ -1,0 +1,218 @@
+"""`relay listen`: a receiver on 127.0.0.1 that verifies and prints deliveries, forwards them, and injects faults.
+
+It is also the receiver of the demo and of `make stand`. `relay run` imports nothing of it.
+"""
+
+import os
+import random
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from email.message import Message
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from urllib.parse import SplitResult, unquote
+
+from relay.errors import ConfigError, RelayError
+from relay.local.received import VALID, Received, check_signature, number, text_or_base64
+from relay.model.delivery import Answer
+
+FORWARD_TIMEOUT_S = 60.0
+RESPONSE_CHARACTERS = 500
+
+# They belong to one connection, or are written anew.
+_NOT_FORWARDED = frozenset(
+    {"connection", "keep-alive", "transfer-encoding", "te", "trailer", "upgrade", "host", "content-length"}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Behaviour:
+    """How the receiver answers. `fail` and `duplicate` are shares from 0 to 1."""
+
+    secrets: tuple[bytes, ...] = ()
+    forward: SplitResult | None = None
+    refuse: bytes = b""
+    fail: float = 0.0
+    duplicate: float = 0.0
+    delay_s: float = 0.0
+
+    def answer(self, path: str, headers: Message, body: bytes, signature: str) -> Answer:
+        """Returns the answer to a request. Its body says why the receiver refused it."""
+        if self.secrets and signature != VALID:
+            return refusal(401, f"signature {signature}")
+        if self.refuse and self.refuse in body:
+            return refusal(422, f"the body contains {self.refuse.decode(errors='replace')}")
+        if random.random() < self.fail:
+            return refusal(500, "injected by --fail")
+        if self.forward is None:
+            return Answer(204, {}, b"")
+        answer = _forward(self.forward, path, headers, body)
+        # As after a lost response: the program gets the same request again, and the relay sees the second answer.
+        return _forward(self.forward, path, headers, body) if random.random() < self.duplicate else answer
+
+
+class Listener(ThreadingHTTPServer):
+    """The server, with what it remembers of earlier requests. `show` turns a request into what is printed.
+
+    Port 0 lets the system choose one. Raises ConfigError if it cannot listen.
+    """
+
+    request_queue_size = 128
+
+    def __init__(self, port: int, behaviour: Behaviour, show: Callable[[Received], str] = Received.as_text) -> None:
+        try:
+            super().__init__(("127.0.0.1", port), _Handler)
+        except OSError as error:
+            why = os.strerror(error.errno or 0)
+            raise ConfigError(f"cannot listen on 127.0.0.1:{port}: {why}; choose another --port") from error
+        self.behaviour = behaviour
+        self._show = show
+        self._lock = threading.Lock()
+        self._accepted: set[tuple[str, str | None]] = set()
+        self._newest: dict[tuple[str, str], int] = {}
+        self._error: RelayError | None = None
+
+    @property
+    def url(self) -> str:
+        """The URL for a destination."""
+        return f"http://127.0.0.1:{self.server_address[1]}"
+
+    def run(self) -> None:
+        """Serves until a signal handler raises an exception. Raises OutputError if nothing can be printed any more."""
+        try:
+            self.serve_forever()
+        finally:
+            # The interpreter aborts if a thread holds the lock of standard output when it exits.
+            self._lock.acquire(timeout=1)
+        if self._error is not None:
+            raise self._error
+
+    def record(self, handler: "_Handler", body: bytes, signature: str, answer: Answer) -> Received:
+        """Prints and returns a request before it is answered, and remembers it to recognise duplicates and order."""
+        path, headers = handler.path, handler.headers
+        entity_key, key = headers.get("Relay-Entity-Key"), headers.get("Idempotency-Key")
+        sequence = number(headers.get("Relay-Sequence"))
+        text, encoded = text_or_base64(body)
+        with self._lock:
+            # The wait for the lock can outlast the client's deadline.
+            duration_s, closed = time.monotonic() - handler.started_s, handler.closed()
+            newest = self._newest.get((path, entity_key or ""), 0) if entity_key else 0
+            received = Received(
+                received_at=handler.received_at,
+                duration_s=duration_s,
+                path=path,
+                topic=_decoded(headers.get("Relay-Topic")),
+                entity_key=_decoded(entity_key),
+                key=key,
+                sequence=sequence,
+                attempt=number(headers.get("Relay-Attempt")),
+                signature=signature,
+                duplicate=(path, key) in self._accepted,
+                out_of_order=sequence is not None and sequence < newest,
+                status=None if closed else answer.status,
+                response=answer.body.decode(errors="replace")[:RESPONSE_CHARACTERS],
+                headers=dict(headers.items()),
+                body=text,
+                body_base64=encoded,
+            )
+            if entity_key and sequence is not None:
+                self._newest[path, entity_key] = max(sequence, newest)
+            if key is not None and not closed and 200 <= answer.status <= 299:
+                self._accepted.add((path, key))
+            print(self._show(received), flush=True)
+        return received
+
+    def forget(self) -> None:
+        """Forgets earlier requests, so that no later one counts as their duplicate or as out of order."""
+        with self._lock:
+            self._accepted.clear()
+            self._newest.clear()
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Ends `run` if nothing can be printed any more, and ignores a broken connection."""
+        error = sys.exception()
+        if isinstance(error, RelayError):
+            self._error = error
+            self.shutdown()
+        elif not isinstance(error, ConnectionError):
+            super().handle_error(request, client_address)
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """Answers the requests of one connection."""
+
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: Listener
+    connection: socket.socket
+
+    def do_POST(self) -> None:
+        """Answers a delivery."""
+        self.received_at, self.started_s = datetime.now(UTC), time.monotonic()
+        length = number(self.headers.get("Content-Length"))
+        if length is None:
+            self.send_error(411)
+            return
+        body = self.rfile.read(length)
+        behaviour = self.server.behaviour
+        signature = check_signature(self.headers, body, behaviour.secrets, time.time())
+        answer = behaviour.answer(self.path, self.headers, body, signature)
+        time.sleep(behaviour.delay_s)
+        if self.server.record(self, body, signature, answer).status is not None:
+            self._send(answer)
+
+    def closed(self) -> bool:
+        """Whether the client has closed the connection, as a replica does at its deadline or when it is killed."""
+        try:
+            return self.connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) == b""
+        except BlockingIOError:
+            return False
+        except ConnectionError:
+            return True
+
+    def _send(self, answer: Answer) -> None:
+        self.send_response_only(answer.status)
+        for name, value in answer.headers.items():
+            self.send_header(name, value)
+        if answer.status not in {204, 304}:
+            self.send_header("Content-Length", str(len(answer.body)))
+        self.end_headers()
+        self.wfile.write(answer.body)
+
+    def log_message(self, *_: object) -> None:
+        """Suppresses the default log line."""
+
+
+def refusal(status: int, why: str) -> Answer:
+    """Returns an answer that says why the request failed."""
+    return Answer(status, {"Content-Type": "text/plain; charset=utf-8"}, why.encode())
+
+
+def _forward(url: SplitResult, path: str, headers: Message, body: bytes) -> Answer:
+    """Sends the request to the program under development, and returns its answer, or 502 if there is none."""
+    kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
+    connection = kind(url.hostname or "", url.port, timeout=FORWARD_TIMEOUT_S)
+    target = f"{url.path}{url.query and '?'}{url.query}" or path
+    try:
+        connection.request("POST", target, body, _end_to_end(headers))
+        response = connection.getresponse()
+        return Answer(response.status, _end_to_end(response.headers), response.read())
+    except (OSError, HTTPException, UnicodeError) as error:
+        why = getattr(error, "strerror", None) or str(error) or type(error).__name__
+        return refusal(502, f"no answer from {url.scheme}://{url.netloc.rpartition('@')[2]}: {why}")
+    finally:
+        connection.close()
+
+
+def _end_to_end(headers: Message) -> dict[str, str]:
+    return {name: value for name, value in headers.items() if name.lower() not in _NOT_FORWARDED}
+
+
+def _decoded(text: str | None) -> str | None:
+    return None if text is None else unquote(text)
