@@ -6,7 +6,7 @@ JOBS ?=
 COUNT ?= 2000
 CASES ?= 6000
 MINUTES ?= 10
-ARGS ?= tests
+ARGS ?=
 POOLERS ?= listen poll
 BIN := .venv/bin
 UV := $(BIN)/uv
@@ -69,20 +69,20 @@ stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until C
 psql: $(DEMO) ## open psql in the database of `make stand`
 	@$(BIN)/python -m relay.local.stand psql
 
-test: $(READY) ## run the core suite; ARGS=tests/rules for a part, RELAY_TEST_POSTGRES=15 for another PostgreSQL
+test: $(READY) ## run the core suite; ARGS=tests/unit/rules for a part, RELAY_TEST_POSTGRES=15 for another PostgreSQL
 	@$(BIN)/pytest -n $(WORKERS) $(ARGS)
 
 package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the oldest and newest
-	@$(BIN)/pytest tests/package/installed.py tests/package/workflows.py
+	@$(BIN)/pytest tests/release/package
 
 image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/run)
-	@$(BIN)/pytest tests/image/image.py tests/image/compose.py
+	@$(BIN)/pytest tests/release/image
 
 chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37
-	@$(BIN)/pytest -q $(addprefix tests/chart/,rendered.py hardened.py refused.py subchart.py upgraded.py installed.py documented.py test_written.py)
+	@$(BIN)/pytest -q tests/release/chart
 
 chart-docs: $(READY) ## write the chart's schema, table of values and golden render
-	@$(BIN)/python -m tests.chart
+	@$(BIN)/python -m tests.release.chart
 
 retain: $(READY) ## measure what deleting finished rows costs concurrent claims, and bloat over 20 turnovers; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.bench.retain $(if $(QUICK),--quick) $(if $(JSON),--json)
@@ -91,7 +91,7 @@ kept: $(READY) ## measure what JOBS=2000000 delivered jobs, with payloads of BYT
 	@$(BIN)/python -m tests.bench.kept $(if $(JOBS),--jobs $(JOBS)) $(if $(BYTES),--bytes $(BYTES))
 
 sample: $(READY) ## count the pages that the sampled gauges read with 2 million jobs
-	@$(BIN)/pytest tests/metrics/pages.py
+	@$(BIN)/pytest tests/bench/test_sample_pages.py
 
 tracing: $(READY) ## measure deliveries per CPU second with tracing off, at 1 % and at 100 %
 	@$(BIN)/python -m tests.bench.tracing
@@ -105,55 +105,55 @@ hanging: $(READY) ## measure how a hanging destination affects 19 others; prints
 rate: $(READY) ## measure how exactly a rate limit holds over 30 s
 	@$(BIN)/python -m tests.bench.rate
 
-producers: $(READY) ## run the code in docs/produce in every language (Debian packages: see tests/producers/stacks.py)
-	@$(BIN)/pytest tests/producers/stacks.py
+producers: $(READY) ## run the code in docs/produce in every language (Debian packages: see tests/release/languages/test_producers.py)
+	@$(BIN)/pytest tests/release/languages/test_producers.py
 
-receivers: $(READY) ## run the receivers in docs/receive in every language, and verify signatures with Node's libraries (Debian packages: see tests/docs/stacks.py)
-	@$(BIN)/pytest tests/docs/stacks.py tests/credentials/libraries.py
+receivers: $(READY) ## run the receivers in docs/receive in every language, and verify signatures with Node's libraries (Debian packages: see tests/release/languages/test_receivers.py)
+	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
 
 catalog: $(READY) ## write schema/catalog.txt from the migrations
-	@$(BIN)/python -m tests.schema.snapshot
+	@$(BIN)/python -m tests.integration.schema.snapshot
 
 surfaces: RELEASE = $(shell git rev-parse --short=7 HEAD)
-surfaces: $(READY) ## record what programs can depend on as tests/releases/RELEASE.txt; RELEASE= is the commit by default
-	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.releases.surfaces $(RELEASE)
+surfaces: $(READY) ## record what programs can depend on as tests/release/upgrade/RELEASE.txt; RELEASE= is the commit by default
+	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces $(RELEASE)
 
 browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
-	@$(BIN)/pytest tests/browser/stories.py tests/browser/proxied.py
+	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py
 
 screenshots: $(READY) ## write docs/images/*.png
-	@$(BIN)/pytest tests/browser/screenshots.py
+	@$(BIN)/pytest tests/release/browser/screenshots.py
 
 recording: $(READY) ## write docs/images/demo.svg from a run of the demo
-	@$(BIN)/python -m tests.demo.recording
+	@$(BIN)/python -m tests.system.local.recording
 
 pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
 	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
 
 upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
-	@$(BIN)/pytest tests/releases/upgrade.py
+	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py
 
 rollout: $(READY) ## replace one version with another, and scale from 1 replica to 8 and back, under load
-	@$(BIN)/pytest -s tests/rollout/rollout.py
+	@$(BIN)/pytest -s tests/stress/rollout/test_rollout.py
 
 fleet: $(READY) ## check the limits for the whole fleet while 1 replica becomes 8 and 1 again under load; QUICK=1 JSON=1
-	@$(BIN)/python -m tests.fleet $(if $(QUICK),--quick) $(if $(JSON),--json)
+	@$(BIN)/python -m tests.stress.fleet $(if $(QUICK),--quick) $(if $(JSON),--json)
 
 replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
-	@$(BIN)/python -m tests.replay $(if $(QUICK),--quick) $(if $(JSON),--json)
+	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)
 
 pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
 	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) \
-		$(if $(ARGS:tests=),$(ARGS),tests/service tests/store) || exit 1; done
+		$(if $(ARGS),$(ARGS),tests/system/runtime tests/integration/database) || exit 1; done
 
 failover: $(READY) ## lose the primary, switch over and change passwords under load (Debian: patroni etcd-server postgresql-15)
-	@$(BIN)/pytest tests/failover/takeover.py tests/failover/managed.py
+	@$(BIN)/pytest tests/stress/failover/test_takeover.py tests/stress/failover/test_managed.py
 
 matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
-	@$(BIN)/python -m tests.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS:tests=),--tests $(ARGS))
+	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
 
 versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; ONLY=lowest ARGS=
-	@$(BIN)/python -m tests.versions --workers $(WORKERS) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS:tests=),--tests $(ARGS))
+	@$(BIN)/python -m tests.release.versions --workers $(WORKERS) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
 
 bench: $(READY) ## compare the relay with the textbook queue, bare loops and peers; QUICK=1 for the short form, JOBS= JSON=1
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
@@ -170,33 +170,33 @@ profile: $(READY) ## profile the CPU time of a replica; LANES=20 or LANES=each
 	@$(BIN)/python -m tests.bench.profile $(if $(LANES),--lanes $(LANES))
 
 model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc)
-	@sh tests/model/check.sh
+	@sh tests/stress/spin/check.sh
 
 histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1
-	@$(BIN)/python -m tests.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
 	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
 
 fuzz: $(READY) ## try CASES=6000 of hostile rows, configuration, responses, requests and arguments; SEED= JSON=1
-	@$(BIN)/python -m tests.fuzz --cases $(CASES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+	@$(BIN)/python -m tests.stress.fuzz --cases $(CASES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 faults: $(READY) ## break the network and PostgreSQL under load, as root (Debian: iproute2 iptables); QUICK=1 ONLY='silent or killed'
-	@$(BIN)/pytest $(addprefix tests/faults/,network.py postgresql.py disks.py defaults.py) $(if $(QUICK),-m quick) $(if $(ONLY),-k '$(ONLY)')
+	@$(BIN)/pytest $(patsubst %,tests/stress/faults/test_%.py,network postgresql disks defaults) $(if $(QUICK),-m quick) $(if $(ONLY),-k '$(ONLY)')
 
 resources: $(READY) ## run a replica short of descriptors and memory, with wrong clocks and a broken log, as root (Debian: iproute2 faketime); QUICK=1
-	@$(BIN)/pytest -q $(addprefix tests/faults/,resources.py memory.py) $(if $(QUICK),-m quick)
+	@$(BIN)/pytest -q $(patsubst %,tests/stress/faults/test_%.py,resources memory) $(if $(QUICK),-m quick)
 
 soak: $(READY) ## run MINUTES=10 of load with restarts, and check that nothing is lost and no resource grows; SEED= JSON=1
-	@$(BIN)/python -m tests.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+	@$(BIN)/python -m tests.stress.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 chaos: SECONDS = 60
 chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED= JSON=1
-	@$(BIN)/python -m tests.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+	@$(BIN)/python -m tests.stress.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 nightly: ## run the long forms of the checks that .ci/run keeps short; takes some hours
 	$(MAKE) model matrix versions package-test sample pages failover tracing transport hanging rate
-	$(MAKE) pooled POOLERS=pgpool ARGS='tests/service/test_delivery.py tests/store/test_settle.py'
+	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) histories COUNT=2000
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
@@ -220,9 +220,9 @@ migrations: $(READY)
 	@$(BIN)/squawk schema/migrations/*.sql
 
 docs: $(READY) ## write docs/reference/configuration.md, docs/reference/cli.md, and the table of surfaces in docs/operate/dashboard.md, from the code
-	@$(BIN)/python -m tests.docs.reference
-	@$(BIN)/python -m tests.docs.manual
-	@$(BIN)/python -m tests.web.surfaces
+	@$(BIN)/python -m tests.system.docs.reference
+	@$(BIN)/python -m tests.system.docs.manual
+	@$(BIN)/python -m tests.integration.web.surfaces
 
 wheel: $(DEMO) ## build dist/*.whl and dist/*.tar.gz, of the relay and of the modules for producers and receivers
 	@$(BIN)/python -m hatchling build

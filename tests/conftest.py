@@ -7,6 +7,7 @@ import socket
 import sys
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -15,11 +16,11 @@ from psycopg.rows import TupleRow
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.local.stand import POSTGRES_PORT
-from tests.cli.pgpool import pgpool
-from tests.cli.pooler import pgbouncer
-from tests.harness.postgres import Postgres
-from tests.majors import binaries
-from tests.receiver import Receiver
+from tests.support.majors import binaries
+from tests.support.pgpool import pgpool
+from tests.support.pooler import pgbouncer
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
 
 MAJOR = os.environ.get("RELAY_TEST_POSTGRES", "embedded")
 OPTIONS = {
@@ -51,6 +52,11 @@ def pytest_configure(config: pytest.Config) -> None:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         with contextlib.suppress(OSError):  # a stand is running
             reserved.bind(("127.0.0.1", POSTGRES_PORT))
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Marks a test with its tier, so that `-m` chooses tiers."""
+    item.add_marker(item.path.relative_to(Path(__file__).parent).parts[0])
 
 
 @pytest.fixture(scope="session")

@@ -110,7 +110,7 @@ class Sampler:
 
 
 def cap_of_each(registered: int) -> int:
-    """Where the counts of one destination stop if this many are registered; tests/metrics/pages.py bounds the cost."""
+    """Where the counts of one destination stop if this many are registered, which bounds the cost of a sample."""
     return min(CAP, share(CAP_OF_ALL, registered, least=CAP_AT_LEAST))
 
 

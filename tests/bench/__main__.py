@@ -18,7 +18,7 @@ from tests.bench.measure import Bench
 from tests.bench.rig import receiver
 from tests.bench.sides import LEFT_OUT
 from tests.bench.stage import watched
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 SECONDS = 4.0
 

@@ -10,7 +10,7 @@ from relay.local.sandbox import Sandbox
 from tests.bench.running import Running, running
 from tests.bench.sides import LEFT_OUT, PEERS, RELAY, Side
 from tests.bench.stage import watched
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 _T = TypeVar("_T")
 

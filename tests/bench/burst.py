@@ -9,7 +9,7 @@ from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.pipeline.search import WIDEST
 from tests.bench.rig import NAME, Rig
-from tests.store.claimer import SlotClaimer
+from tests.integration.database.claimer import SlotClaimer
 
 SLOTS = 64
 # Every so many jobs one of another entity.

@@ -10,7 +10,7 @@ from tests.bench import deliveries, hot, idle, race, rest, trickle
 from tests.bench.measure import Bench
 from tests.bench.running import running
 from tests.bench.sides import PEERS, RELAY, Side
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 # The values of each column, by system.
 Columns = dict[str, Mapping[str, float]]

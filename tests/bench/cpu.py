@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 

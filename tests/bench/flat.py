@@ -1,6 +1,7 @@
 """Whether a claim costs more where a table is large or in trouble: pages touched, by EXPLAIN (ANALYZE, BUFFERS).
 
-The situations are those of `tests/store/test_claim_cost.py`, at the sizes given here; and a plain backlog.
+The situations are those of `tests/integration/database/test_claim_cost.py`, at the sizes given here; and a plain
+backlog.
 `python -m tests.bench.flat --jobs 10000000` (`make backlog`) has a backlog of so many, beside the rest.
 """
 
@@ -13,10 +14,10 @@ import psycopg
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.harness.postgres import Postgres
-from tests.store import test_claim_cost as claims
-from tests.store.jobs import ranges
-from tests.store.plan import Planner
+from tests.integration.database import test_claim_cost as claims
+from tests.integration.database.jobs import ranges
+from tests.integration.database.plan import Planner
+from tests.support.postgres import Postgres
 
 SMALL = {**claims.SMALL, "broken": 1_000}
 QUICK = {"hot": 20_000, "backoff": 10_000, "blocked": 2_000, "broken": 100_000, "refused": 10_000, "churned": 20_000}
@@ -39,7 +40,7 @@ def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dict[str,
     dearest: dict[str, int] = {}
     for (situation, _, _), pages in found.items():
         dearest[situation] = max(pages, dearest.get(situation, 0))
-    # Where there is no sweep mark a claim walks what vacuum could not remove: tests/store says so, no claim does it.
+    # Without a sweep mark, a claim would walk what vacuum could not remove. No claim runs without one.
     dearest.pop(claims.FROM_THE_FRONT)
     return dearest
 

@@ -17,7 +17,7 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.bench.arrivals import HANGING, Arrivals
 from tests.bench.rig import Rig
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 OTHERS = tuple(f"other-{number}" for number in range(19))
 SLOTS = 64

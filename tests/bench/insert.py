@@ -15,7 +15,7 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import Rig
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 PRODUCERS = (1, 16)
 CASES = {

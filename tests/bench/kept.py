@@ -27,8 +27,8 @@ from relay.maintenance.retention import Retainer
 from tests.bench.cpu import process_s
 from tests.bench.retain import _JOBS, _OLD, _SLOTS, OPTIONS, _claim_cost, fill
 from tests.bench.rig import Rig
-from tests.harness.postgres import Postgres
-from tests.store.plan import Planner
+from tests.integration.database.plan import Planner
+from tests.support.postgres import Postgres
 
 _ROUNDS = 12
 _CLAIMS = 20

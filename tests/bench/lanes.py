@@ -14,7 +14,7 @@ import sys
 from relay.local.sandbox import Sandbox
 from tests.bench import burst, enqueue, latency
 from tests.bench.rig import Rig
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 
 class Report:

@@ -14,8 +14,8 @@ from tests.bench.arrivals import Arrivals
 from tests.bench.running import in_thread
 from tests.bench.sides import RELAY, Side
 from tests.bench.stage import Stage
-from tests.cli.pooler import pgbouncer
-from tests.harness.postgres import Postgres
+from tests.support.pooler import pgbouncer
+from tests.support.postgres import Postgres
 
 SHARES = (0.25, 0.5, 0.75)
 _TICK_S = 0.01

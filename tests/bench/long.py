@@ -10,7 +10,7 @@ from tests.bench.rig import Rig, receiver
 from tests.bench.sides import RELAY
 from tests.bench.stage import watched
 from tests.bench.steady import steady
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 IN_FLIGHT = (64, 256, 1024)
 ANSWER_S = 0.1

@@ -18,7 +18,7 @@ from tests.bench import cpu
 from tests.bench.rig import ENVIRONMENT, ROOT, arrived
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import WARM_UP, Stage
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 # An update or a delete leaves a dead version behind.
 _DEAD = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::bigint FROM pg_stat_user_tables"

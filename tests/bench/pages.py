@@ -12,9 +12,9 @@ import psycopg
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.conftest import OPTIONS
-from tests.harness.postgres import Postgres
-from tests.store.backlog import fill
-from tests.web.site import TOKENS, log_in, site
+from tests.integration.database.backlog import fill
+from tests.integration.web.site import TOKENS, log_in, site
+from tests.support.postgres import Postgres
 
 MOST = 20_000
 REQUESTS = 8

@@ -11,7 +11,7 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.bench.arrivals import Arrivals
 from tests.bench.rig import NAME, Rig
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 RATES_PER_S = (5, 50, 200)
 TOLERANCE = 0.05

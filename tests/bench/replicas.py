@@ -13,7 +13,7 @@ from tests.bench import cpu
 from tests.bench.rig import arrived, receiver
 from tests.bench.sides import RELAY
 from tests.bench.stage import Stage
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 REPLICAS = (1, 2, 4, 8)
 _SAMPLE_S = 0.02

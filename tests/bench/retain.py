@@ -27,9 +27,9 @@ from relay.operator.bulk import IndexPosition, Selection, walk_of
 from relay.operator.dead_letters import BEHIND_CAP
 from relay.operator.status import COUNTED, COUNTED_OF_EACH, LANES_SHOWN, LANES_WALKED, share
 from tests.bench.rig import Rig
-from tests.harness.postgres import Postgres
-from tests.store.backlog import freeze
-from tests.store.plan import Planner, buffers
+from tests.integration.database.backlog import freeze
+from tests.integration.database.plan import Planner, buffers
+from tests.support.postgres import Postgres
 
 # Vacuum's pauses shrink with the table, or a short run would end before the first one. Without images of whole pages
 # the log's bytes are those of the jobs, not those of a checkpoint that happened to be near.

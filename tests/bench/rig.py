@@ -16,7 +16,7 @@ import psycopg
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 ROOT = Path(__file__).parents[2]
 NAME = "bench"

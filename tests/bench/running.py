@@ -16,7 +16,7 @@ from tests.bench import cpu
 from tests.bench.peers.verbs import Job
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import Stage, Used
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 _ANSWER = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
 _PRODUCERS = b"SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = 'producer'"

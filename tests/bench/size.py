@@ -11,7 +11,7 @@ from relay.local.sandbox import Sandbox
 from tests.bench.rig import receiver
 from tests.bench.sides import RELAY, SLOTS
 from tests.bench.stage import Stage
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 MIB = 1 << 20
 BUDGETS_MIB = (16, 64, 256)

@@ -14,11 +14,11 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import Sandbox
-from tests import majors
 from tests.bench.peers.verbs import Job
 from tests.bench.rig import ENVIRONMENT, ROOT
 from tests.bench.sides import SLOTS, Side
-from tests.harness.postgres import Postgres
+from tests.support import majors
+from tests.support.postgres import Postgres
 
 # A server that waits for the disk. Checkpoints come when the benchmark wants them, not when it happens to last longer.
 OPTIONS = {

@@ -9,7 +9,7 @@ from tests.bench import cpu
 from tests.bench.rig import arrived, receiver
 from tests.bench.sides import Side
 from tests.bench.stage import Stage
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 _SETTLES_S = 1.0
 # No side here does more.

@@ -20,7 +20,7 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import ENVIRONMENT, NAME, Rig, arrived
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 SHARES = {"off": 1.0, "1 %": 0.01, "100 %": 1.0}
 SLOTS = 64

@@ -22,7 +22,7 @@ from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.arrivals import Arrivals
 from tests.bench.rig import NAME, Rig
-from tests.harness.postgres import Postgres
+from tests.support.postgres import Postgres
 
 MOST = 1.5
 SECONDS = 6.0

@@ -1,5 +1,5 @@
 -- Grants the privileges of the migrations once more, for a database that was restored without them or without the
--- roles. tests/schema/test_restore.py compares the result with a migrated database.
+-- roles. tests/integration/schema/test_restore.py compares the result with a migrated database.
 --
 -- locks   none that anybody waits for.
 DO $$

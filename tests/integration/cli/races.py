@@ -1,0 +1,67 @@
+"""Pauses an operator's change in the middle, so that a replica's settle runs at the same time."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from relay.database.statements import SQL
+from tests.integration.cli.conftest import Connection, rows
+
+# In place of lock_lanes.sql: one locks no lane, the other finds another holder each time.
+NO_LOCK = b"SELECT '', '', 0, false WHERE %(destinations)s::text[] IS NULL OR %(entity_keys)s::text[] IS NULL"
+CHANGING_HOLDER = (
+    b"SELECT 'billing', 'order-1', nextval('outbox.operation_id_seq'), true"
+    b" WHERE %(destinations)s::text[] IS NOT NULL AND %(entity_keys)s::text[] IS NOT NULL"
+)
+
+
+@asynccontextmanager
+async def pause_discards(connection: Connection) -> AsyncIterator[None]:
+    """Inside the context, a discard waits for the advisory lock 77 after its update."""
+    await connection.execute(
+        "CREATE OR REPLACE FUNCTION public.gate() RETURNS trigger LANGUAGE plpgsql AS "
+        "$$BEGIN PERFORM pg_catalog.pg_advisory_xact_lock(77); RETURN NULL; END$$"
+    )
+    await connection.execute(
+        "CREATE TRIGGER gate AFTER UPDATE ON outbox.job FOR EACH ROW WHEN (NEW.status = 'discarded') "
+        "EXECUTE FUNCTION public.gate()"
+    )
+    try:
+        yield
+    finally:
+        await connection.execute("DROP FUNCTION public.gate() CASCADE")
+
+
+async def settle_without_commit(session: Connection, job_id: int) -> None:
+    """Runs both statements of a settle that delivered this job."""
+    await session.execute(*settle(job_id))
+    await session.execute(*settle_lanes())
+
+
+def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
+    """Returns the first statement of a settle that delivered this job, with the fencing token of conftest.RUNNING."""
+    return SQL["settle"], {
+        "ids": [job_id], "claims": [1], "locked_by": ["r1-0badcafe 1f"], "statuses": ["done"], "delays_s": [0.0],
+        "charged": [True], "holds_lane": [False], "answers": [None], "replica": "r1-0badcafe", "failed_ordinals": [],
+        "failed_attempts": [], "error_classes": [], "details": [], "http_statuses": [], "durations_s": [],
+        "responses": [], "trace_ids": [], "keep_done": True, "lock_timeout": "500ms",
+    }  # fmt: skip
+
+
+def settle_lanes() -> tuple[bytes, dict[str, object]]:
+    """Returns its second statement, for the lane (billing, order-1), without chaining."""
+    return SQL["settle_lanes"], {
+        "destinations": ["billing"], "entity_keys": ["order-1"], "chains": [False],
+        "locked_by": "r1-0badcafe", "lease_s": 60.0,
+    }  # fmt: skip
+
+
+async def blocks_another(watching: Connection, session: Connection) -> bool:
+    """Whether any session waits for a lock of this one."""
+    query = "SELECT FROM pg_stat_activity a WHERE %s = ANY (pg_blocking_pids(a.pid))"
+    return bool(await rows(watching, query, session.info.backend_pid))
+
+
+async def is_waiting(watching: Connection, session: Connection) -> bool:
+    """Whether this session waits for a lock."""
+    [(blockers,)] = await rows(watching, "SELECT cardinality(pg_blocking_pids(%s))", session.info.backend_pid)
+    return bool(blockers)

@@ -1,0 +1,174 @@
+"""`relay advance-ids`: after a restore or a failover, no id is used again."""
+
+import asyncio
+import os
+import sys
+
+import psycopg
+import pytest
+
+import outbox_receiver
+from relay.database.statements import SQL
+from tests.integration.cli.conftest import Connection, Insert, Relay, rows, until
+from tests.support.pages import snippet
+
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}') RETURNING id"
+BACKFILL = {"destination": "archive", "source": "billing", "topic": None, "since": None}
+CLOCK_ID = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
+
+
+async def restore(connection, last_id):
+    """Forgets everything after the job `last_id`, as the restore of a backup does."""
+    await connection.execute("TRUNCATE outbox.backfill, outbox.operation RESTART IDENTITY")
+    await connection.execute("DELETE FROM outbox.job WHERE id > %s", (last_id,))
+    await set_sequence(connection, last_id)
+
+
+async def set_sequence(connection, last_id):
+    await connection.execute("SELECT setval('outbox.job_id_seq', %s)", (last_id,))
+
+
+async def reserve(connection):
+    """Begins a backfill, and returns the last id that it has reserved."""
+    await connection.execute("TRUNCATE outbox.backfill")
+    await connection.execute(SQL["backfill_start"], BACKFILL)
+    [(last_id,)] = await rows(connection, "SELECT last_id FROM outbox.backfill")
+    return last_id
+
+
+async def advanced_an_hour_ago(connection):
+    await connection.execute(f"SELECT setval('outbox.job_id_seq', {CLOCK_ID} - 3600000000)")
+
+
+async def test_the_sequence_is_not_lowered_when_all_jobs_are_deleted(
+    relay: Relay, connection: Connection, insert: Insert
+):
+    await set_sequence(connection, 20_000_001)
+    advanced = (await relay("advance-ids", "--json")).json
+    assert (advanced["from_id"], advanced["complete"]) == (20_000_001, True)
+    assert 20_000_001 < advanced["to_id"] == await insert() - 1 < 2**53
+
+
+async def test_a_receiver_that_drops_older_events_gets_new_ones_after_each_restore(
+    relay: Relay, connection: Connection, insert: Insert
+):
+    async def processed(sequence):
+        event = outbox_receiver.Event(os.urandom(8).hex(), b"", "t", "order-1", sequence)
+        return bool(await (await connection.execute(*outbox_receiver.psycopg(event, drop_older=True))).fetchone())
+
+    await connection.execute("SET search_path = pg_temp")
+    await connection.execute(outbox_receiver.SCHEMA)
+    backup = await insert()
+    await reserve(connection)
+    assert await processed(await insert())
+    command = snippet("docs/operate/backup.md", "sh advance").split(maxsplit=3)[1:]
+    for _ in range(2):
+        await restore(connection, backup)
+        assert not await processed(await insert())
+        assert (await relay(*command)).code == 0
+        assert await processed(await insert())
+
+
+async def test_ids_that_a_lost_backfill_reserved_after_an_earlier_restore_are_passed(
+    relay: Relay, connection: Connection, insert: Insert
+):
+    backup = await insert()
+    await advanced_an_hour_ago(connection)
+    before = await insert()
+    for _ in range(3):
+        await reserve(connection)
+        lost = await insert()
+    # The old job makes the range of ids wide, but a backfill reserves only as many as there are jobs.
+    assert lost - before < 3 * 11_010_000
+    await restore(connection, backup)
+    await relay("advance-ids")
+    assert lost < await insert() < 2**53
+
+
+async def test_a_backfill_reserves_an_id_for_each_job(connection: Connection, insert: Insert):
+    await insert()
+    await advanced_an_hour_ago(connection)
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', 'billing', '{}' FROM generate_series(1, 9999)"
+    )
+    [(reserved,)] = await rows(connection, "SELECT last_id - first_id FROM outbox.reserve_ids()")
+    assert 10_000 <= reserved - 10_000_000 < 20_000
+
+
+async def test_a_backfill_that_would_pass_the_clock_is_told_when_to_begin(connection: Connection):
+    # In one round trip, since the refusal ends after 11 s.
+    with pytest.raises(psycopg.DataError, match=r"advanced a moment ago.* begin the backfill in \d+ s"):
+        await connection.execute("SELECT outbox.advance_ids(NULL); SELECT outbox.reserve_ids()")
+
+
+async def test_producers_go_on_while_it_runs_twice_at_once(relay: Relay, database: str, connection: Connection):
+    drawn, stop = [], asyncio.Event()
+
+    async def produce():
+        while not stop.is_set():
+            drawn.append((await rows(connection, INSERT))[0][0])
+
+    async with await psycopg.AsyncConnection.connect(database) as open_transaction:
+        await open_transaction.execute(INSERT)
+        producer = asyncio.create_task(produce())
+        await until(lambda: asyncio.sleep(0, drawn))
+        results = await asyncio.gather(relay("advance-ids", "--json"), relay("advance-ids", "--json"))
+        stop.set()
+        await producer
+    assert [each.code for each in results] == [0, 0]
+    assert drawn == sorted(set(drawn))
+    first, second = sorted((each.json for each in results), key=lambda each: each["to_id"])
+    assert first["to_id"] <= second["from_id"] <= second["to_id"] - 1_000_000
+    assert await rows(connection, f"SELECT {CLOCK_ID}") >= [(second["to_id"],)]
+
+
+async def test_ids_ahead_of_the_clock_need_the_highest_that_was_seen(
+    relay: Relay, connection: Connection, insert: Insert
+):
+    await set_sequence(connection, 2**51 + 2**50)
+    known = await insert()
+    await set_sequence(connection, 1)
+    result = await relay("advance-ids")
+    assert (result.code, "again with --past" in result.err) == (5, True)
+    assert await insert() > known
+    assert (await relay("advance-ids", "--past", str(known + 10**9))).code == 0
+    highest = await insert()
+    assert highest > known + 10**9
+    assert (await relay("advance-ids", "--past", "1")).code == 0
+    assert await insert() > highest
+
+
+async def test_an_id_that_leaves_no_room_below_2_to_the_53_is_refused(
+    relay: Relay, connection: Connection, insert: Insert
+):
+    assert (await relay("advance-ids", "--past", str(2**53))).code == 2
+    with pytest.raises(psycopg.DataError, match=r"above 2\^52"):
+        await connection.execute("SELECT outbox.advance_ids(%s)", (2**53,))
+    assert await insert() == 1
+
+
+async def test_nothing_moves_while_the_clocks_differ(database: str, insert: Insert, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() + 600\n")
+    environment = {"RELAY_DATABASE_DSN": database, "PYTHONPATH": str(tmp_path)}
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "relay", "advance-ids", env=environment, cwd=tmp_path, stderr=asyncio.subprocess.PIPE
+    )
+    _, error = await process.communicate()
+    assert (process.returncode, b"which clock is wrong" in error) == (5, True)
+    assert await insert() == 1
+
+
+async def test_operations_and_replays_get_new_ids_too(relay: Relay, connection: Connection):
+    await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('me', 'sync')")
+    replay = (
+        "INSERT INTO outbox.replay (destination, actor, rate_per_s, since, until, collected_up_to)"
+        " VALUES (%s, 'me', 1, now(), now(), now())"
+    )
+    await connection.execute(replay, ("billing",))
+    await connection.execute(
+        "ALTER TABLE outbox.operation ALTER id RESTART; ALTER TABLE outbox.replay ALTER id RESTART"
+    )
+    assert (await relay("advance-ids", "--why", "restored")).code == 0
+    await connection.execute(replay, ("search",))
+    newest = (await relay("operations", "--json")).lines[0]
+    assert (newest["verb"], newest["detail"]["why"]) == ("advance-ids", "restored")

@@ -1,0 +1,31 @@
+"""`relay backfill` after a deploy has run `relay sync`."""
+
+from tests.integration.cli.conftest import DONE, Insert, Relay
+
+
+async def test_a_backfill_after_sync_says_what_is_out_of_order_and_what_stays_paused(
+    relay: Relay, insert: Insert
+) -> None:
+    await insert("billing", "order-1")
+    await insert("billing", "order-2")
+    await relay("sync")
+    await insert("search", "order-1", **{**DONE, "finished_at": "now()"})
+    await relay("pause", "search", "--why", "not ready")
+    backfill = ("backfill", "search", "--from", "billing", "--since", "2020-01-02")
+    refused = await relay(*backfill)
+    assert (refused.code, refused.out) == (5, "")
+    assert "1 past job of 1 entity, such as 'order-1', would be out of order" in refused.err
+    forced = await relay(*backfill, "--force")
+    assert forced.err == "relay: range: inserted since 2020-01-02 00:00:00Z\n"
+    assert forced.out == (
+        "search is registered, and gets 2 past jobs of billing first; 1 of them out of order, "
+        "with Relay-Redrive: true; it stays paused: not ready; `relay resume search` resumes deliveries\n"
+    )
+
+
+async def test_the_result_of_a_backfill_in_json(relay: Relay, insert: Insert) -> None:
+    await insert("billing", "order-1")
+    await relay("sync")
+    result = await relay("backfill", "search", "--from", "billing", "--since", "2020-01-02", "--json")
+    time_range = {"since": "2020-01-02T00:00:00+00:00", "until": None}
+    assert result.json == {"destination": "search", "copied": 1, "late": 0, "paused_why": None, "range": time_range}

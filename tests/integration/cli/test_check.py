@@ -1,0 +1,301 @@
+"""`relay check` finds what would keep a replica from working, and says how to fix it."""
+
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from relay.local.sandbox import Sandbox
+from tests.integration.cli.conftest import SECRETS, Connection, Relay, Result, configure, rows
+from tests.support.pooler import PROGRAM, pgbouncer
+
+
+def findings(result: Result) -> dict[str, tuple[str, str]]:
+    """Returns the level and the sentence of each subject's worst finding."""
+    worst: dict[str, tuple[str, str]] = {}
+    for each in sorted(result.lines, key=lambda each: ("ok", "warning", "fault").index(each["level"])):
+        assert each.keys() == {"subject", "level", "sentence"}
+        worst[each["subject"]] = (each["level"], each["sentence"])
+    return worst
+
+
+def levels(result: Result) -> dict[str, str]:
+    return {subject: level for subject, (level, _) in findings(result).items()}
+
+
+async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
+    await relay("sync")
+    result = await relay("check", "--json")
+    assert (result.code, result.err) == (0, "")
+    assert levels(result) == dict.fromkeys(
+        ["configuration", "database", "schema", "privileges", "clock", "tables", "registry", "listen"], "ok"
+    )
+    assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in findings(result)["configuration"][1]
+    text = await relay("check")
+    assert [line.split()[:2] for line in text.out.splitlines()] == [["ok", f"{subject}:"] for subject in levels(result)]
+
+
+async def test_a_backfill_that_has_not_ended_is_named_until_it_is_aborted(relay: Relay, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('search', 'billing', 1, 2)"
+    )
+    level, sentence = findings(await relay("check", "--json"))["backfill"]
+    assert level == "warning"
+    assert "`relay backfill search --from billing`" in sentence
+    assert "`relay backfill search --abort`" in sentence
+    assert (await relay("backfill", "search", "--abort", "--since", "1h")).code == 2
+    assert (await relay("backfill", "search", "--abort", "--json")).json == {"destination": "search", "removed": 0}
+    assert "backfill" not in findings(await relay("check", "--json"))
+
+
+async def test_a_lease_shorter_than_a_delivery_is_a_fault(relay: Relay, configured: Path) -> None:
+    configure(configured, more="    deadline_s: 56\nreplica: {lease_s: 60, drain_s: 90, termination_grace_s: 100}\n")
+    result = await relay("check", "--json")
+    assert result.code == 1
+    [finding] = result.lines
+    assert finding["level"] == "fault"
+    assert "destinations.search.deadline_s: 56 s + 5 s must be less than replica.lease_s, 60 s" in finding["sentence"]
+
+
+async def test_a_limit_of_the_fleet_below_that_of_a_replica_is_named(relay: Relay, configured: Path) -> None:
+    configure(configured, more="defaults: {max_in_flight_total: 10, rate_per_s: 5, rate_per_s_total: 5}\n")
+    found = [each for each in (await relay("check", "--json")).lines if each["subject"] == "limits"]
+    lower = "max_in_flight_total, 10, is lower than max_in_flight, 64, which has no effect"
+    assert [(each["level"], each["sentence"]) for each in found] == [
+        ("ok", f"billing: {lower}"),
+        ("ok", f"search: {lower}"),
+    ]
+
+
+async def test_a_drain_longer_than_the_grace_period_is_a_fault(relay: Relay, configured: Path) -> None:
+    configure(configured, more="replica: {drain_s: 45}\n")
+    result = await relay("check", "--json")
+    assert result.code == 1
+    assert "45 s + 10 s must be at most replica.termination_grace_s, 40 s" in result.lines[0]["sentence"]
+
+
+async def test_an_unreadable_secret_does_not_end_the_check(relay: Relay) -> None:
+    result = await relay("check", "--json", SIGNING="")
+    assert result.code == 1
+    found = findings(result)
+    assert found["configuration"][0] == "fault"
+    assert "SIGNING" in found["configuration"][1]
+    assert found["listen"][0] == "ok"
+
+
+def test_a_clock_that_differs_from_the_database_is_a_fault(database: str, configured: Path, tmp_path: Path) -> None:
+    (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() - 600\n")
+    environment = {"RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured), "PYTHONPATH": str(tmp_path)}
+    command = [sys.executable, "-m", "relay", "check", "--json"]
+    done = subprocess.run(command, env={**environment, **SECRETS}, capture_output=True, text=True, check=False)
+    result = Result(done.returncode, done.stdout, done.stderr)
+    assert result.code == 1
+    level, sentence = findings(result)["clock"]
+    assert level == "fault"
+    assert "600 s behind the database's" in sentence
+
+
+async def test_two_destinations_with_one_receiver_are_a_warning(relay: Relay, configured: Path) -> None:
+    configure(configured, "    key_suffix: search\n", "")
+    result = await relay("check", "--json")
+    assert result.code == 0
+    assert findings(result)["configuration"][0] == "warning"
+
+
+async def test_an_unreachable_database_is_a_fault(relay: Relay) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        result = await relay("check", "--json", RELAY_DATABASE_DSN=f"postgresql://relay:hunter2@127.0.0.1:{port}/app")
+    assert result.code == 1
+    level, sentence = findings(result)["database"]
+    assert level == "fault"
+    assert str(port) in sentence
+    assert "schema" not in findings(result)
+
+
+async def test_a_database_without_the_schema_is_a_fault(relay: Relay, new_database: str) -> None:
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=new_database)
+    assert result.code == 1
+    assert findings(result)["schema"] == ("fault", "the database has no outbox schema; run `relay migrate`")
+    assert "privileges" not in findings(result)
+
+
+async def test_an_outdated_schema_is_a_fault(relay: Relay, connection: Connection) -> None:
+    last = "DELETE FROM outbox.migration WHERE version = (SELECT max(version) FROM outbox.migration) RETURNING *"
+    [row] = await rows(connection, last)
+    try:
+        result = await relay("check", "--json")
+    finally:
+        await connection.execute("INSERT INTO outbox.migration VALUES (%s, %s, %s, %s, %s)", row)
+    assert result.code == 1
+    assert findings(result)["schema"] == ("fault", f"missing migrations: {row[1]}; run `relay migrate`")
+
+
+@pytest.mark.parametrize(
+    ("grants", "lacks"),
+    [
+        ("", "permission denied for schema outbox"),
+        ("USAGE ON SCHEMA outbox", "permission denied for table migration"),
+        ("USAGE ON SCHEMA outbox; SELECT ON outbox.migration", "SELECT, UPDATE and DELETE on outbox.job"),
+        ("outbox_reader", "this user lacks SELECT, UPDATE and DELETE on outbox.job; SELECT, INSERT and UPDATE on"),
+    ],
+    ids=["nothing", "the schema", "the migrations", "reading"],
+)
+async def test_a_user_without_the_grants_is_a_fault(
+    relay: Relay, connection: Connection, database: str, grants: str, lacks: str
+) -> None:
+    dsn = await _user(connection, database, grants)
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
+    assert result.code == 1
+    level, sentence = findings(result)["privileges"]
+    assert level == "fault"
+    assert lacks in sentence
+    assert sentence.endswith(": grant the role outbox_relay to this user")
+    assert "registry" not in findings(result)
+
+
+async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connection, database: str) -> None:
+    dsn = await _user(connection, database, "outbox_relay")
+    await relay("sync", RELAY_DATABASE_DSN=dsn)
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
+    assert set(levels(result).values()) == {"ok"}
+
+
+async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection: Connection, database: str) -> None:
+    dsn = await _user(connection, database, "outbox_relay")
+    await connection.execute("REVOKE DELETE ON outbox.job FROM outbox_relay")
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
+    after_migrate = await relay("migrate")
+    again = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
+    assert findings(result)["privileges"] == (
+        "fault",
+        (
+            "this user lacks SELECT, UPDATE and DELETE on outbox.job: its role outbox_relay has lost these grants: run "
+            "`relay migrate`, which restores them"
+        ),
+    )
+    assert after_migrate.out == "restored the grants of schema outbox\n"
+    assert findings(again)["privileges"][0] == "ok"
+
+
+async def test_row_level_security_that_hides_jobs_is_a_fault(
+    relay: Relay, connection: Connection, database: str
+) -> None:
+    dsn = await _user(connection, database, "outbox_relay")
+    await connection.execute("ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY")
+    try:
+        mine = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
+        owners = await relay("check", "--json")
+    finally:
+        await connection.execute("ALTER TABLE outbox.job DISABLE ROW LEVEL SECURITY")
+    assert (mine.code, owners.code) == (1, 0)
+    level, sentence = findings(mine)["tables"]
+    assert (level, sentence.startswith("row-level security hides rows of outbox.job from this user: ")) == (
+        "fault",
+        True,
+    )
+    level, sentence = findings(owners)["tables"]
+    assert (level, "producers can only insert what a policy lets them" in sentence) == ("warning", True)
+
+
+async def test_a_sequence_that_would_repeat_an_id_is_a_fault(relay: Relay, connection: Connection) -> None:
+    insert = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}') RETURNING id"
+    for _ in range(5):
+        await connection.execute(insert)
+    await connection.execute("ALTER TABLE outbox.job ALTER id RESTART")
+    result = await relay("check", "--json")
+    level, sentence = findings(result)["tables"]
+    assert (result.code, level) == (1, "fault")
+    assert (await relay(sentence.partition("run `relay ")[2].rstrip("`"))).code == 0
+    assert findings(await relay("check", "--json"))["tables"][0] == "ok"
+    assert await rows(connection, insert) > [(5,)]
+
+
+async def test_a_disabled_trigger_is_a_fault(relay: Relay, connection: Connection) -> None:
+    await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_route")
+    result = await relay("check", "--json")
+    level, sentence = findings(result)["tables"]
+    assert (result.code, level) == (1, "fault")
+    await connection.execute(sentence.partition("does not fire: ")[2].encode())
+    assert findings(await relay("check", "--json"))["tables"][0] == "ok"
+
+
+async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Path) -> None:
+    await relay("sync")
+    configure(configured, "[order.paid]", "[order.shipped]")
+    configure(configured, "  search:", "  finder:")
+    result = await relay("check", "--json")
+    assert result.code == 0
+    assert findings(result)["registry"] == (
+        "warning",
+        (
+            "configured, not registered: finder; run `relay sync`; "
+            "registered, not configured: search; configure it here, or `relay sync --retire NAME`"
+        ),
+    )
+    configure(configured, "[order.paid]", "[order.shipped]")
+    level, sentence = findings(await relay("check", "--json"))["registry"]
+    assert (level, sentence.split(";")[0]) == ("warning", "registered with other topics or on_dead: billing")
+
+
+@pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+@pytest.mark.parametrize("key", ["RELAY_DATABASE_DSN", "RELAY_DATABASE_LISTEN_DSN"])
+async def test_listen_through_a_pooler_is_a_warning(relay: Relay, sandbox: Sandbox, database: str, key: str) -> None:
+    with pgbouncer(sandbox, database) as pooled:
+        result = await relay("check", "--json", **{key: pooled})
+    assert result.code == 0
+    level, sentence = findings(result)["listen"]
+    assert level == "warning"
+    assert f"do not arrive over {key.removeprefix('RELAY_').lower().replace('_', '.', 1)}, probably" in sentence
+    assert findings(result)["privileges"][0] == "ok"
+
+
+@pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+async def test_a_direct_or_disabled_listen_passes_the_check(relay: Relay, sandbox: Sandbox, database: str) -> None:
+    with pgbouncer(sandbox, database) as pooled:
+        past = await relay("check", "--json", RELAY_DATABASE_DSN=pooled, RELAY_DATABASE_LISTEN_DSN=database)
+        off = await relay("check", "--json", RELAY_DATABASE_DSN=pooled, RELAY_REPLICA_NOTIFY="false")
+    assert levels(past)["listen"] == levels(off)["listen"] == "ok"
+
+
+async def test_a_listen_dsn_of_another_database_is_a_warning(relay: Relay, new_database: str) -> None:
+    ran = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN=new_database)
+    assert findings(ran)["listen"][0] == "warning"
+
+
+async def test_an_unreachable_listen_dsn_is_a_fault(relay: Relay) -> None:
+    result = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN="postgresql://relay:hunter2@127.0.0.1:1/app")
+    assert result.code == 1
+    level, sentence = findings(result)["listen"]
+    assert (level, sentence.startswith("database.listen_dsn at 127.0.0.1:1 cannot be reached: ")) == ("fault", True)
+
+
+async def test_an_invalid_connection_string_is_a_fault(relay: Relay) -> None:
+    result = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN="postgres//relay:hunter2@127.0.0.1/app")
+    assert result.code == 1
+    [finding] = result.lines
+    assert finding["sentence"].startswith("RELAY_DATABASE_LISTEN_DSN: database.listen_dsn: not a connection")
+
+
+async def test_a_missing_configuration_is_a_fault(run_relay: Relay, tmp_path: Path) -> None:
+    result = await run_relay("--config", str(tmp_path / "none.yaml"), "check", "--json", **SECRETS)
+    assert result.code == 1
+    assert levels(result) == {"configuration": "fault"}
+
+
+async def _user(connection: Connection, database: str, grants: str) -> str:
+    """Returns the DSN of a new user with only these privileges or roles."""
+    name: Any = sql.Identifier("newcomer")
+    if await (await connection.execute("SELECT 1 FROM pg_roles WHERE rolname = 'newcomer'")).fetchone():
+        await connection.execute(sql.SQL("DROP OWNED BY {}").format(name))
+        await connection.execute(sql.SQL("DROP ROLE {}").format(name))
+    await connection.execute(sql.SQL("CREATE ROLE {} LOGIN").format(name))
+    for grant in filter(None, grants.split("; ")):
+        await connection.execute(sql.SQL("GRANT {} TO {}").format(sql.SQL(grant), name))
+    return psycopg.conninfo.make_conninfo(database, user="newcomer")

@@ -1,0 +1,35 @@
+"""`relay check` and `relay status` report replicas that disagree on a destination."""
+
+from tests.integration.cli.conftest import Connection, Relay, rows, until
+from tests.integration.database.fleets import disagree
+
+AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,since}', '0')"
+
+
+async def test_check_and_status_name_the_replicas_on_each_side(relay: Relay, connection: Connection):
+    await relay("sync")
+    await disagree(connection, "billing")
+    checked = await relay("check", "--json")
+    [finding] = [each for each in checked.lines if each["subject"] == "replicas"]
+    assert (checked.code, finding["level"]) == (0, "warning")
+    for text in (finding["sentence"], (await relay("status")).out, (await relay("status", "billing")).out):
+        assert "replicas have had different URLs for " in text
+        assert "(here against there)" in text
+    billing, search = (each["disagreement"] for each in (await relay("status", "--json")).json["destinations"])
+    assert (billing["about"], billing["groups"], search) == (["url"], [["here"], ["there"]], None)
+
+
+async def test_two_running_fleets_with_different_urls_are_reported(relay: Relay, connection: Connection, installation):
+    async def published():
+        # Makes both replicas beat at once.
+        await connection.execute("NOTIFY outbox, 'resume now'")
+        return await rows(connection, "SELECT count(*) FROM outbox.replica WHERE fingerprints ? 'shop'") == [(2,)]
+
+    installation.configure({"shop": {"url": {"env": "SHOP_URL"}}})
+    for name in ("one", "two"):
+        installation.environment["SHOP_URL"] = f"http://127.0.0.1:9/{name}"
+        await installation.start(name)
+    await until(published, timeout_s=60)
+    assert "different URLs" not in (await relay("check")).out
+    await connection.execute(AGE)
+    assert "shop: replicas have had different URLs" in (await relay("check")).out

@@ -1,0 +1,34 @@
+"""Text of producers, receivers and operators cannot steer a terminal, in text or in JSON."""
+
+from tests.integration.cli.conftest import DEAD, Connection, Insert, Relay, fail
+
+# A control sequence introducer, a right-to-left override, a line separator, and a delete.
+STEERING = "\x9b\u202e\u2028\x7f"
+TEXT = f"Grüße{STEERING}"
+
+
+async def test_json_has_the_same_text_without_raw_controls(relay: Relay, insert: Insert) -> None:
+    await insert(entity_key=TEXT)
+    listed = await relay("job", "list", "--json")
+    assert r"Grüße\u009b\u202e\u2028\u007f" in listed.out
+    assert listed.json["entity_key"] == TEXT
+
+
+async def test_no_command_prints_raw_controls(relay: Relay, insert: Insert, connection: Connection) -> None:
+    job_id = await insert(entity_key=TEXT, payload=f'"{TEXT}"', **DEAD)
+    await fail(connection, job_id, TEXT, response=TEXT.encode())
+    await relay("pause", "billing", "--why", TEXT, "--by", TEXT)
+    for command in (
+        ("pause", "billing", "--dry-run"),
+        ("resume", "billing", "--dry-run"),
+        ("pause", TEXT),
+        ("status",),
+        ("operations",),
+        ("dead", "list"),
+        ("dead", "show", str(job_id)),
+        ("dead", "show", str(job_id), "--json"),
+        ("pause", "billing", "--why", "another reason"),
+    ):
+        result = await relay(*command)
+        assert "Grüße" in result.out + result.err, command
+        assert not set(STEERING) & set(result.out + result.err), command

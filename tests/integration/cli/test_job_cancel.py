@@ -1,0 +1,148 @@
+"""`relay job cancel ID`: discards the job, advances its lane, and records who did it."""
+
+import asyncio
+import json
+import os
+import pwd
+import socket
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
+from relay.errors import LaneContentionError
+from relay.operator.jobs import Jobs
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of, until
+from tests.integration.cli.races import CHANGING_HOLDER, blocks_another, settle, settle_lanes
+
+CANCELLABLE = {
+    "pending": {},
+    "dead": {**DEAD, "holds_lane": "false"},
+    "scheduled": {"run_at": "now() + interval '1 h'"},
+}
+
+
+@pytest.mark.parametrize("kind", CANCELLABLE)
+async def test_an_unfinished_job_is_cancelled(relay: Relay, insert: Insert, connection: Connection, kind: str) -> None:
+    job = await insert(**CANCELLABLE[kind])
+    result = await relay("job", "cancel", str(job))
+    assert (result.code, result.err) == (0, "")
+    assert result.out == f"job {job} cancelled; it was {'pending' if kind == 'scheduled' else kind}\n"
+    assert await status_of(connection, job) == ["discarded"]
+
+
+async def test_an_unrouted_job_is_cancelled(relay: Relay, insert: Insert, connection: Connection) -> None:
+    job = await insert(None, "order-1", topic="nobody.asked")
+    assert (await relay("job", "cancel", str(job), "--dry-run")).out == (
+        f"job {job} is unrouted, and would be cancelled\n"
+    )
+    cancelled = (await relay("job", "cancel", str(job), "--json")).json
+    assert cancelled == {"id": job, "destination": None, "entity_key": "order-1", "was": "unrouted"}
+    assert await status_of(connection, job) == ["discarded"]
+
+
+@pytest.mark.parametrize(
+    ("columns", "sentence"),
+    [
+        (RUNNING, "is running: a request in flight cannot be recalled"),
+        (DONE, "was already delivered"),
+        ({"status": "'discarded'", "finished_at": "now()", "holds_lane": "false"}, "was already discarded"),
+    ],
+    ids=["running", "done", "discarded"],
+)
+async def test_a_running_or_finished_job_is_refused(
+    relay: Relay, insert: Insert, connection: Connection, columns: dict[str, str], sentence: str
+) -> None:
+    job = await insert(entity_key="order-1", **columns)
+    before = await status_of(connection, job)
+    result = await relay("job", "cancel", str(job))
+    assert (result.code, result.out) == (5, "")
+    assert f"job {job} {sentence}" in result.err
+    assert await status_of(connection, job) == before
+    assert await rows(connection, "SELECT FROM outbox.operation") == []
+
+
+async def test_an_unknown_job_is_refused(relay: Relay) -> None:
+    result = await relay("job", "cancel", "4711")
+    assert (result.code, result.err) == (5, "relay: there is no job 4711\n")
+
+
+@pytest.mark.parametrize("head", [{}, {"run_at": "now() + interval '1 h'"}, {**DEAD, "holds_lane": "true"}])
+async def test_the_next_job_of_the_entity_becomes_due(
+    relay: Relay, insert: Insert, connection: Connection, head: dict[str, str]
+) -> None:
+    first = await insert(entity_key="order-1", **head)
+    second, third = [await insert(entity_key="order-1", status="'blocked'") for _ in range(2)]
+    assert (await relay("job", "cancel", str(first))).code == 0
+    assert await status_of(connection, first, second, third) == ["discarded", "pending", "blocked"]
+    assert (await relay("job", "cancel", str(third))).code == 0
+    assert await status_of(connection, first, second, third) == ["discarded", "pending", "discarded"]
+
+
+async def test_the_name_and_the_reason_are_recorded_and_shown(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    job = await insert(entity_key="order-1")
+    await relay("job", "cancel", str(job), "--by", "ada", "--why", "order 1 was withdrawn")
+    [operation] = await rows(connection, "SELECT actor, verb, job_id, destination, detail FROM outbox.operation")
+    assert operation == ("ada", "cancel", job, "billing", {"was": "pending", "why": "order 1 was withdrawn"})
+    shown = await relay("job", "show", str(job))
+    assert shown.out.splitlines()[0].endswith(" by ada: order 1 was withdrawn")
+
+
+async def test_the_default_name_is_the_operating_system_user(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    await relay("job", "cancel", str(await insert()))
+    [(actor, detail)] = await rows(connection, "SELECT actor, detail FROM outbox.operation")
+    assert actor == f"{pwd.getpwuid(os.getuid()).pw_name}@{socket.gethostname()}"
+    assert detail == {"was": "pending"}
+
+
+async def test_a_locked_lane_is_refused(relay: Relay, insert: Insert, connection: Connection, database: str) -> None:
+    head = await insert(entity_key="order-1")
+    job = await insert(entity_key="order-1", status="'blocked'")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", (head,))
+        result = await relay("job", "cancel", str(job))
+    assert (result.code, result.out) == (5, "")
+    assert result.err == f"relay: job {job} or its entity is locked by another session; try again\n"
+    assert await status_of(connection, job) == ["blocked"]
+
+
+async def test_a_cancel_that_waits_for_the_holder_finds_the_next_one(
+    relay: Relay, insert: Insert, connection: Connection, database: str
+) -> None:
+    """The cancel waits for a settle between its two statements, and then finds another holder."""
+    head = await insert(entity_key="order-1", **RUNNING)
+    second, third = [await insert(entity_key="order-1", status="'blocked'") for _ in range(2)]
+    async with await psycopg.AsyncConnection.connect(database) as settling:
+        await settling.execute(*settle(head))
+        cancelling = asyncio.create_task(relay("job", "cancel", str(second)))
+        await until(lambda: blocks_another(connection, settling))
+        await settling.execute(*settle_lanes())
+    assert (await cancelling).code == 0
+    assert await status_of(connection, head, second, third) == ["done", "discarded", "pending"]
+
+
+async def test_a_lane_whose_holder_keeps_changing_is_refused(
+    insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(SQL, "lock_lanes", CHANGING_HOLDER)
+    job = await insert(entity_key="order-1")
+    async with Database(database, name="test", pool_size=1) as pool:
+        with pytest.raises(LaneContentionError):
+            await Jobs(pool, actor="test").cancel(job, None)
+    assert await status_of(connection, job) == ["pending"]
+
+
+async def test_cancelling_a_skipped_dead_job_leaves_its_lane_unchanged(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    dead = await insert("search", "order-1", **DEAD, holds_lane="false")
+    await fail(connection, dead, "503")
+    running = await insert("search", "order-1", **RUNNING)
+    blocked = await insert("search", "order-1", status="'blocked'")
+    assert json.loads((await relay("job", "cancel", str(dead), "--json")).out)["was"] == "dead"
+    assert await status_of(connection, dead, running, blocked) == ["discarded", "running", "blocked"]

@@ -1,0 +1,69 @@
+"""The statements of `relay job cancel` with filters read their index, however many jobs have finished."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from typing import get_args
+
+import psycopg
+import pytest
+
+from relay.database.statements import Parameters
+from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
+from tests.integration.database.test_plans import named_indexes
+from tests.support.postgres import Postgres
+
+FILTERS: Parameters = dict.fromkeys(("destination", "topic", "entity_key", "since", "until"))
+AUDIT: Parameters = {"verb": "cancel", "actor": "test", "why": None}
+PLANS: dict[str, tuple[str, Parameters, str]] = {
+    "running": ("count_running", {**FILTERS, "destination": "billing", "cap": 1000}, "job_running"),
+    "discard": (
+        "discard",
+        {"ids": [*range(1, 101)], "destinations": ["billing"] * 100, "statuses": ["pending"], **AUDIT},
+        "job_pkey",
+    ),
+}  # fmt: skip
+# Pages for each of 100 jobs, as in tests/integration/cli/test_dead_plans.py.
+MOST = 100 * 60
+
+
+@pytest.fixture(scope="module")
+def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """Jobs that wait, 100 and more of each kind, and 5,000 that finished."""
+    dsn = postgres.create_database("cancelling", template=template)
+    with psycopg.connect(dsn, autocommit=True) as connection:
+        connection.execute(
+            "INSERT INTO outbox.job (destination, entity_key, topic, payload) "
+            "SELECT 'billing', CASE WHEN n % 2 = 0 THEN 'order-' || n % 200 END, 'a', '{}' "
+            "FROM generate_series(1, 5000) n"
+        )
+        connection.execute("INSERT INTO outbox.job (topic, payload) SELECT 'a', '{}' FROM generate_series(1, 200)")
+        connection.execute(
+            "INSERT INTO outbox.job (destination, topic, payload, status, claims, locked_by, locked_until) "
+            "SELECT 'billing', 'a', '{}', 'running', 1, 'r', now() FROM generate_series(1, 100)"
+        )
+        connection.execute(
+            "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
+            "SELECT 'billing', 'a', '{}', 'done', now(), false FROM generate_series(1, 5000)"
+        )
+        connection.execute("VACUUM ANALYZE outbox.job")
+    with closing(Planner(dsn)) as planner:
+        yield planner
+
+
+@pytest.mark.parametrize("name", PLANS)
+@pytest.mark.parametrize("mode", get_args(Mode))
+@pytest.mark.parametrize("statistics", get_args(Statistics))
+def test_each_statement_reads_only_its_index_and_few_pages(
+    planner: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    statement, parameters, index = PLANS[name]
+    with planner.knowing(statistics):
+        plan = planner.explain(statement, parameters, mode, analyze=True)
+    executed = [node for node in nodes(plan) if node["Actual Loops"]]
+    assert not scanned(plan) & {"job", "attempt"}
+    read = [node for node in executed if node.get("Index Name", "").startswith("job_")]
+    assert {node["Index Name"] for node in read} == {index}
+    assert all(node["Actual Rows"] <= 101 for node in read)  # a window looks one row ahead
+    assert {used for used in indexes(plan) if used.startswith("job_")} <= named_indexes(statement)
+    assert any(node.get("Actual Rows", 0) >= 100 for node in executed)
+    assert buffers(plan) <= MOST

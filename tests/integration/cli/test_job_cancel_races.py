@@ -1,0 +1,127 @@
+"""`relay job cancel`, while other sessions insert, lock, claim, route or settle the same jobs."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
+from relay.operator.bulk import Selection
+from relay.operator.cancellation import WaitingJobs
+from relay.operator.jobs import Jobs
+from tests.integration.cli.conftest import RUNNING, Connection, Insert, rows, status_of, until
+from tests.integration.cli.races import NO_LOCK, blocks_another, is_waiting, pause_discards, settle_without_commit
+
+BLOCKED = {"status": "'blocked'"}
+CANCELS: dict[str, Callable[[Database, int], Coroutine[None, None, object]]] = {
+    "by id": lambda database, job_id: Jobs(database, actor="test").cancel(job_id, None),
+    "by filter": lambda database, _: WaitingJobs(database, actor="test").cancel(Selection(topic="a")),
+}
+
+
+async def test_jobs_inserted_after_the_count_are_not_cancelled(
+    insert: Insert, connection: Connection, database: str
+) -> None:
+    counted = await insert()
+    async with Database(database, name="test", pool_size=1) as pool:
+        waiting = WaitingJobs(pool, actor="test")
+        pinned = await waiting.pin(Selection(destination="billing"))
+        later = await insert(created_at="clock_timestamp()")
+        assert (await waiting.cancel(pinned)).changed == 1
+    assert await status_of(connection, counted, later) == ["discarded", "pending"]
+
+
+async def test_locked_rows_are_counted_and_do_not_stop_the_others(
+    insert: Insert, connection: Connection, database: str
+) -> None:
+    jobs = [await insert(entity_key=f"order-{n}") for n in range(3)] + [await insert() for _ in range(3)]
+    async with (
+        await psycopg.AsyncConnection.connect(database) as other,
+        Database(database, name="test", pool_size=1) as pool,
+    ):
+        await other.execute("SELECT FROM outbox.job WHERE id = ANY (%s) FOR UPDATE", ([jobs[1], jobs[-2]],))
+        report = await WaitingJobs(pool, actor="test").cancel(Selection(destination="billing"))
+    assert (report.matched, report.changed, report.left) == (6, 4, 2)
+    assert report.reasons == ["2 jobs skipped: locked or changed by another session; try again"]
+    assert await status_of(connection, *jobs) == ["discarded", "pending", "discarded"] * 2
+
+
+@pytest.mark.parametrize("entity_key", [None, "order-1"])
+async def test_a_job_claimed_in_the_meantime_is_not_cancelled(
+    insert: Insert, connection: Connection, database: str, entity_key: str | None
+) -> None:
+    """The cancel waits for the claim to commit, and then reads the row again."""
+    job = await insert(entity_key=entity_key)
+    async with (
+        await psycopg.AsyncConnection.connect(database) as claiming,
+        Database(database, name="test", pool_size=1) as pool,
+    ):
+        await claiming.execute(
+            "UPDATE outbox.job SET status = 'running', claims = 1, attempts = 1, locked_by = 'r1-0badcafe',"
+            " locked_until = now() + interval '45 s' WHERE id = %s",
+            (job,),
+        )
+        cancelling = asyncio.create_task(WaitingJobs(pool, actor="test").cancel(Selection(destination="billing")))
+        await until(lambda: blocks_another(connection, claiming))
+        await claiming.commit()
+        report = await cancelling
+    assert (report.matched, report.changed, report.left) == (1, 0, 1)
+    assert await status_of(connection, job) == ["running"]
+    assert await rows(connection, "SELECT FROM outbox.operation") == []
+
+
+async def test_a_job_routed_in_the_meantime_is_not_cancelled(
+    insert: Insert, connection: Connection, database: str
+) -> None:
+    job = await insert(None)
+    async with (
+        await psycopg.AsyncConnection.connect(database) as routing,
+        Database(database, name="test", pool_size=1) as pool,
+    ):
+        await routing.execute("UPDATE outbox.job SET destination = 'billing', status = 'pending'")
+        cancelling = asyncio.create_task(WaitingJobs(pool, actor="test").cancel(Selection(unrouted=True)))
+        await until(lambda: blocks_another(connection, routing))
+        await routing.commit()
+        assert (await cancelling).left == 1
+    assert await status_of(connection, job) == ["pending"]
+
+
+@pytest.mark.parametrize("cancel", CANCELS)
+@pytest.mark.parametrize("lock", ["the holder", "none"])
+async def test_a_settle_during_a_cancel_strands_no_job(
+    insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, cancel: str, lock: str
+) -> None:
+    """The cancel pauses after its update, the settle of the holder runs until it waits, and the cancel continues.
+
+    Without the lock of the holder, the third job must be stranded, or this test would prove nothing.
+    """
+    correct = lock == "the holder"
+    if not correct:
+        monkeypatch.setitem(SQL, "lock_lanes", NO_LOCK)
+    head = await insert(entity_key="order-1", **RUNNING)
+    second = await insert(entity_key="order-1", topic="a", **BLOCKED)
+    third = await insert(entity_key="order-1", **BLOCKED)
+    async with (
+        pause_discards(connection),
+        Database(database, name="test", pool_size=1) as pool,
+        await psycopg.AsyncConnection.connect(database) as settling,
+        await psycopg.AsyncConnection.connect(database, autocommit=True) as watching,
+    ):
+        await connection.execute("SELECT pg_advisory_lock(77)")
+        cancelling = asyncio.create_task(CANCELS[cancel](pool, second))
+        await until(lambda: blocks_another(watching, connection))
+        settled = asyncio.create_task(settle_without_commit(settling, head))
+        await until(lambda: is_waiting(watching, settling))
+        assert await status_of(watching, head, second) == ["running", "blocked"]
+        await connection.execute("SELECT pg_advisory_unlock(77)")
+        if correct:
+            # After its commit, the cancel advances the lane once more, and waits for this settle.
+            await settled
+            await settling.commit()
+        await cancelling
+        await settled
+        await settling.commit()
+    assert await status_of(connection, head, second) == ["done", "discarded"]
+    assert await status_of(connection, third) == ["pending" if correct else "blocked"]

@@ -1,0 +1,84 @@
+"""`relay job erase` leaves nothing about a person in the database."""
+
+from relay.operator.bulk import Selection
+from relay.operator.erasure import Erasure
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of
+from tests.integration.cli.test_job_cancel_many import SmallPages
+
+ADA = {"entity_key": "ada@example.com", "payload": '"ada@example.com"'}
+WHY = ("--yes", "--by", "ben", "--why", "request 17")
+
+
+async def mentions(connection: Connection, word: str = "ada@") -> int:
+    """Returns the number of rows in the growing tables that contain `word`."""
+    found = await rows(
+        connection,
+        "SELECT j::text FROM outbox.job j UNION ALL SELECT o::text FROM outbox.operation o "
+        "UNION ALL SELECT convert_from(a.response, 'UTF8') FROM outbox.attempt a",
+    )
+    return sum(word in row[0] for row in found)
+
+
+async def test_nothing_about_a_person_remains(relay: Relay, insert: Insert, connection: Connection) -> None:
+    headers = {"headers": """'{"X-Customer": "ada@example.com"}'"""}
+    done, cancelled = await insert(**ADA, **DONE, **headers), await insert(**ADA)
+    await relay("job", "cancel", str(cancelled))
+    dead, waiting, unrouted = await insert(**ADA, **DEAD), await insert(**ADA), await insert(None, **ADA, topic="x")
+    await fail(connection, done, "503", response=b"ada@example.com is unknown")
+    other = await insert(entity_key="eve", payload='"eve"', **DONE)
+    await fail(connection, other, "503", response=b"eve")
+
+    refused = await relay("job", "erase", "--entity", "ada@example.com", *WHY)
+    assert (refused.code, refused.out) == (5, "5 matched: 2 erased (billing 2), 3 refused\n")
+    assert "3 not delivered: --discard discards and erases them too" in refused.err
+    assert "ids, idempotency keys, topics, times and trace ids remain" in refused.err
+    assert await status_of(connection, dead, waiting, unrouted) == ["dead", "pending", "unrouted"]
+
+    erased = await relay("job", "erase", "--entity", "ada@example.com", "--discard", *WHY)
+    assert (erased.code, erased.out) == (0, "3 matched: 3 erased (billing 2)\n")
+    assert await mentions(connection) == 0
+    assert await mentions(connection, "eve") == 2
+    operations = await rows(connection, "SELECT actor, job_id, detail FROM outbox.operation WHERE verb = 'erase'")
+    assert operations[0] == ("ben", done, {"was": "done", "why": "request 17"})
+    assert [each[1] for each in operations] == [done, cancelled, dead, waiting, unrouted]
+    assert "erased at" in (await relay("job", "show", str(done))).out
+
+
+async def test_an_erased_job_is_never_sent_again(relay: Relay, insert: Insert, connection: Connection) -> None:
+    done = await insert(**DONE)
+    assert (await relay("job", "erase", str(done), *WHY)).code == 0
+    assert (await relay("dead", "redrive", str(done), "--force", "--yes")).code == 5
+    assert await status_of(connection, done) == ["discarded"]
+
+
+async def test_the_entity_continues_behind_an_erased_job(relay: Relay, insert: Insert, connection: Connection) -> None:
+    first = await insert(entity_key="order-1", key="a")
+    second = await insert(entity_key="order-1", key="b", status="'blocked'")
+    assert (await relay("job", "erase", "--idempotency-key", "a", "--discard", *WHY)).code == 0
+    assert await status_of(connection, first, second) == ["discarded", "pending"]
+
+
+async def test_an_erasure_searches_the_whole_table(database: str, insert: Insert, connection: Connection) -> None:
+    for _ in range(2):
+        await insert(**ADA, **DONE)
+        await insert(**DONE)
+        await insert(**DONE)
+    runs = await insert(**ADA, **RUNNING)
+    async with SmallPages(database, name="test", pool_size=1) as pool:
+        selection = Selection(entity_key="ada@example.com")
+        planned = await Erasure(pool, actor="test").erase(selection, discard=True, dry_run=True)
+        assert (planned.changed, await mentions(connection)) == (2, 3)
+        report = await Erasure(pool, actor="test").erase(selection, discard=True)
+    assert (report.matched, report.changed, report.refused) == (3, 2, 1)
+    assert report.reasons[0] == "1 running: a request in flight cannot be recalled; try again later"
+    assert await rows(connection, "SELECT id FROM outbox.job WHERE entity_key IS NOT NULL") == [(runs,)]
+
+
+async def test_an_erasure_needs_one_selection_and_a_reason(relay: Relay) -> None:
+    for arguments, reason in (
+        (("--why", "x"), "pass IDs, --entity or --idempotency-key"),
+        (("7", "--entity", "a", "--why", "x"), "pass IDs, --entity or --idempotency-key"),
+        (("--entity", "a"), "--why is required"),
+    ):
+        result = await relay("job", "erase", *arguments, "--yes")
+        assert (result.code, reason in result.err) == (2, True)

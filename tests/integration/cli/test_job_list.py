@@ -1,0 +1,203 @@
+"""`relay job list` finds jobs in any status, at a bounded cost."""
+
+import base64
+import json
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import closing
+from datetime import timedelta
+from typing import Any, get_args
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
+from relay.operator.bulk import IndexPosition, Selection
+from relay.operator.listing import STATUSES, list_jobs, parse_cursor
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail
+from tests.integration.cli.test_dead_plans import NOTHING
+from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
+from tests.integration.database.test_plans import named_indexes
+from tests.support.postgres import Postgres
+
+BLOCKED = {"status": "'blocked'"}
+
+
+async def test_jobs_are_listed_as_a_table_or_as_json_lines(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    first = await insert(**DONE, created_at="'2026-01-02 03:00:00+00'")
+    await insert("search", "order-1", key="k-2")
+    await fail(connection, first, "answered 503")
+    table = await relay("job", "list")
+    assert [re.split("  +", line)[:5] for line in table.out.splitlines()] == [
+        ["ID", "STATUS", "DESTINATION", "TOPIC", "ENTITY"],
+        ["2", "pending", "search", "order.paid", "order-1"],
+        ["1", "done", "billing", "order.paid", "-"],
+    ]
+    assert table.out.endswith("2026-01-02 03:00:00Z  status: answered 503\n")
+    result = await relay("job", "list", "--json", "--limit", "1")
+    assert [(each["id"], each["idempotency_key"], each["error"]) for each in result.lines] == [(2, "k-2", None)]
+    cursor = result.err.removeprefix("relay: there are more; continue with --cursor ").strip()
+    assert [each["id"] for each in (await relay("job", "list", "--json", "--cursor", cursor)).lines] == [1]
+
+
+async def test_a_wrong_cursor_or_destination_is_refused(relay: Relay) -> None:
+    wrong = await relay("job", "list", "--cursor", "abc")
+    assert (wrong.code, "this is not the cursor of a page" in wrong.err) == (2, True)
+    unknown = await relay("job", "list", "--destination", "biling")
+    assert (unknown.code, unknown.out) == (5, "")
+    assert "did you mean billing?" in unknown.err
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [1, "a", "b", 1, False],
+        [1, "a", "\ud800", 1, False, "2026-01-01 00:00:00+00"],
+        [1, "a\0", "b", 1, False, "2026-01-01 00:00:00+00"],
+        [2**63, "a", "b", 1, False, "2026-01-01 00:00:00+00"],
+        [1, "a", "b", 1, False, "2026-02-31 00:00:00+00"],
+        [1, "a", "b", 1, False, "2026-W01-1"],
+        [1, "a", "b", 1, False, "300000-01-01 00:00:00+00"],
+        {},
+    ],
+    ids=str,
+)
+def test_a_forged_cursor_never_reaches_the_database(values: object) -> None:
+    with pytest.raises(ValueError, match="not the cursor of a page"):
+        parse_cursor(base64.urlsafe_b64encode(json.dumps(values).encode()).decode())
+
+
+@pytest.fixture
+async def jobs(insert: Insert, connection: Connection) -> dict[int, str]:
+    """Jobs in every status, named by a letter."""
+    found = {
+        await insert(created_at="now() - interval '3 h'"): "a",
+        await insert(entity_key="order-1", key="k", **RUNNING): "b",
+        await insert(entity_key="order-1", **BLOCKED): "c",
+        await insert("search", key="k", **DONE): "d",
+        await insert(topic="order.sent", **DEAD, holds_lane="false"): "e",
+        await insert("search", "order-1", **DEAD, holds_lane="true"): "f",
+        await insert(None, topic="nobody.asked"): "g",
+        await insert(attempts="1", claims="1", run_at="'20000-01-01'"): "h",
+        await insert(**RUNNING): "i",
+    }
+    await fail(connection, 5, "connection REFUSED")
+    return found
+
+
+@pytest.mark.parametrize(
+    ("filters", "names"),
+    [
+        ({}, "ihgfedcba"),
+        ({"sort": "oldest"}, "abcdefghi"),
+        ({"status": "pending"}, "ah"),
+        ({"status": "pending", "sort": "newest"}, "ha"),
+        ({"status": "running"}, "bi"),
+        ({"status": "blocked"}, "c"),
+        ({"status": "done"}, "d"),
+        ({"status": "discarded"}, ""),
+        ({"status": "dead"}, "ef"),
+        ({"status": "dead", "destination": "search"}, "f"),
+        ({"status": "unrouted"}, "g"),
+        ({"status": "running", "destination": "billing", "entity_key": "order-1"}, "b"),
+        ({"entity_key": "order-1"}, "fcb"),
+        ({"topic": "order.*"}, "ihfedcba"),
+        ({"error": "refused"}, "e"),
+        ({"key": "k"}, "bd"),
+        ({"key": "k", "status": "done"}, "d"),
+    ],
+)
+@pytest.mark.parametrize("width", [10_000, 2])
+async def test_every_filter_finds_its_jobs_on_pages_of_any_size(
+    database: str, jobs: dict[int, str], filters: dict[str, Any], names: str, width: int
+) -> None:
+    how = {name: filters[name] for name in ("status", "key", "sort") if name in filters}
+    selection = Selection(**{name: value for name, value in filters.items() if name not in how})
+    # The running jobs beyond the width of one statement are not listed.
+    kind = Database if width > 2 or how.get("status") == "running" else SmallPages
+    found, after, complete = "", None, True
+    async with kind(database, name="test", pool_size=1) as pool:
+        for _ in range(12):
+            page = await list_jobs(pool, selection, most=3, after=after, **how)
+            found += "".join(jobs[each.id] for each in page.jobs)
+            complete = complete and page.complete
+            if page.cursor is None:
+                break
+            after = parse_cursor(page.cursor)
+    assert page.cursor is None
+    assert found == names
+    assert complete or kind is SmallPages
+
+
+async def test_a_time_range_is_found_without_reading_what_lies_outside(database: str, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, created_at, claims) "
+        "SELECT 'billing', 't', '{}', now() - n * interval '1 h', 1 FROM generate_series(100, 1, -1) n"
+    )
+    await connection.execute("DELETE FROM outbox.job WHERE id % 5 = 0")
+    selection = Selection(since=timedelta(hours=60.5), until=timedelta(hours=50.5))
+    expected = [each for each in range(41, 51) if each % 5]
+    async with SmallPages(database, name="test", pool_size=1) as pool:
+        newest = await list_jobs(pool, selection, most=2)
+        oldest = await list_jobs(pool, selection, most=2, sort="oldest")
+    assert [each.id for each in newest.jobs] == expected[:-3:-1]
+    assert [each.id for each in oldest.jobs] == expected[:2]
+
+
+FILTERS: Parameters = {**NOTHING, "status": None, "by_end": False, "ids": [], "most": 100, "width": 100}
+START = {"newest": 2**62}
+INDEX = {"newest": "job_pkey", "oldest": "job_pkey", "due": "job_due", "lanes": "job_lane", "dead": "job_dead",
+         "unrouted": "job_unrouted", "running": "job_running", "ids": "job_pkey"}  # fmt: skip
+PLANS: Mapping[str, tuple[str, Parameters]] = {
+    walk: ("jobs", {**FILTERS, "walk": walk, **IndexPosition(START.get(walk, 0), "", "")._asdict(),
+                    "ids": [*range(1, 101)] if walk == "ids" else []})
+    for walk in INDEX
+} | {
+    "time": ("id_at", {"at": "2026-01-01"}),
+    "tail": ("tail", {"since": "2026-01-01", "destination": None, "entity_key": None, "width": 100}),
+}  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """At least 100 jobs in every status but discarded, and 5,000 delivered ones."""
+    dsn = postgres.create_database("listing", template=template)
+    with psycopg.connect(dsn, autocommit=True) as connection:
+        connection.execute(
+            "INSERT INTO outbox.job (destination, entity_key, topic, payload, status, claims, finished_at, holds_lane,"
+            " locked_by, locked_until) "
+            "SELECT CASE WHEN status <> 'unrouted' THEN 'billing' END, 'order-' || n, 'a', '{}', status, 1,"
+            " CASE WHEN status IN ('done', 'dead') THEN now() END, status <> 'done',"
+            " CASE WHEN status = 'running' THEN 'r' END, CASE WHEN status = 'running' THEN now() END "
+            "FROM unnest('{done,dead,pending,blocked,running,unrouted}'::text[]) status,"
+            " generate_series(1, CASE status WHEN 'done' THEN 5000 ELSE 200 END) n"
+        )
+        connection.execute("VACUUM ANALYZE outbox.job")
+    with closing(Planner(dsn)) as planner:
+        yield planner
+
+
+@pytest.mark.parametrize("name", PLANS)
+@pytest.mark.parametrize("mode", get_args(Mode))
+@pytest.mark.parametrize("statistics", get_args(Statistics))
+def test_each_list_reads_only_its_index_and_few_pages(
+    planner: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    statement, parameters = PLANS[name]
+    with planner.knowing(statistics):
+        plan = planner.explain(statement, parameters, mode, analyze=True)
+    assert not scanned(plan) & {"job", "attempt"}
+    read = {node["Index Name"] for node in nodes(plan) if node["Actual Loops"] and "Index Name" in node}
+    assert {index for index in read if index.startswith("job_")} == {
+        {**INDEX, "tail": "job_finished"}.get(name, "job_pkey")
+    }
+    assert {used for used in indexes(plan) if used.startswith("job_")} <= named_indexes(statement)
+    assert buffers(plan) <= 1_000
+
+
+def test_every_status_has_an_index() -> None:
+    assert set(STATUSES.values()) <= set(INDEX)

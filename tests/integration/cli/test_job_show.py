@@ -1,0 +1,222 @@
+"""`relay job show` says why a job is not delivered."""
+
+from base64 import b64encode
+
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, TRACE, Connection, Insert, Relay, fail
+
+
+async def test_expired_leases_without_an_outcome_are_counted(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    job = await insert(**DONE)
+    for claim in (1, 2):
+        await fail(connection, job, "the lease lapsed before an outcome was written", claim=claim)
+    await connection.execute("UPDATE outbox.attempt SET error_class = 'lease_expired'")
+    assert (
+        (await relay("job", "show", str(job)))
+        .out.splitlines()[0]
+        .endswith("; 2 leases expired without a recorded outcome")
+    )
+
+
+async def test_the_reason_is_followed_by_the_row_and_its_attempts(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    head = await insert(entity_key="order-1", attempts="3", claims="3", run_at="now() + interval '90 s'")
+    await fail(connection, head, "503 Service Unavailable", claim=3, response=b"try \x1b[31mlater\n")
+    job = await insert(entity_key="order-1", status="'blocked'", key="event-7")
+    shown = await relay("job", "show", str(job))
+    assert (shown.code, shown.err) == (0, "")
+    why, _, *facts = shown.out.splitlines()
+    assert why.startswith(f"job {job} for billing: waits behind job {head} of the same entity, which failed 3 of 12")
+    assert why.endswith(": 503 Service Unavailable")
+    assert {line.split()[0]: line.split()[1] for line in facts if line}["lane"] == "held"
+    assert f"  lane held by     job {head}, pending" in facts
+    assert "  idempotency key  event-7" in facts
+
+    [*_, attempt, now, _, _, answer] = (await relay("job", "show", str(head))).out.splitlines()
+    assert attempt.split()[2:5] == ["0.250s", "r1-0badcafe", TRACE]
+    assert attempt.endswith("  attempt 3 failed: status: 503 Service Unavailable")
+    assert now.startswith("  now  ")
+    assert "  failed 3 of 12 attempts and is due again in " in now
+    assert answer == "  try \\x1b[31mlater\\n"
+
+
+async def test_the_story_of_a_job_is_told_in_order(relay: Relay, insert: Insert, connection: Connection) -> None:
+    job = await insert(**DONE, traceparent=f"'00-{TRACE}-b7ad6b7169203331-01'", created_at="'2026-01-01 00:00Z'")
+    await fail(connection, job, "503 Service Unavailable", claim=1)
+    await connection.execute("UPDATE outbox.attempt SET failed_at = '2026-01-01 00:01Z'")
+    await connection.execute(
+        "INSERT INTO outbox.operation (at, actor, verb, job_id, detail)"
+        " VALUES ('2026-01-01 00:02Z', 'ada', 'retry', %s, '{\"why\": \"it works again\"}')",
+        (job,),
+    )
+    await connection.execute(
+        "UPDATE outbox.job SET locked_by = '204', run_at = finished_at - interval '0.5 s',"
+        " scheduled_at = '2026-01-01 00:00:30Z'"
+    )
+    story = (await relay("job", "show", str(job), "--json")).json["timeline"]
+    assert [(each["event"], each["duration_s"], each["trace_id"]) for each in story] == [
+        ("inserted", None, TRACE),
+        ("became due as scheduled", None, None),
+        ("attempt 1 failed: status: 503 Service Unavailable", 0.25, TRACE),
+        ("retry by ada: it works again", None, None),
+        ("attempt 2 delivered it, answered 204", 0.5, None),
+    ]
+
+
+async def test_a_running_job_shows_the_name_of_its_replica(relay: Relay, insert: Insert) -> None:
+    head = await insert(entity_key="order-1", **RUNNING)
+    behind = await insert(entity_key="order-1", status="'blocked'")
+    shown = await relay("job", "show", str(head))
+    assert "  replica          r1-0badcafe" in shown.out.splitlines()
+    assert " running on replica r1-0badcafe, " in shown.out
+    assert " running on replica r1-0badcafe, " in (await relay("job", "show", str(behind))).out
+    assert (await relay("job", "show", str(behind), "--json")).json["job"]["holder"]["locked_by"] == "r1-0badcafe"
+
+
+async def test_the_first_4_kib_of_each_response_are_shown(relay: Relay, insert: Insert, connection: Connection) -> None:
+    job = await insert(**DEAD, holds_lane="false")
+    cut = ("é" * 2048).encode()[:-1] + b"y"
+    for claim, response in enumerate((b"busy", b"busy", b"\xff\x00", b"x" + "é".encode() * 2047 + b"\xc3", cut), 1):
+        await fail(connection, job, "503", claim=claim, response=response)
+    for verb in ("job", "dead"):
+        failures = (await relay(verb, "show", str(job), "--json")).json["job"]["failures"]
+        assert [(each["response"], each["response_base64"]) for each in failures] == [
+            ("busy", None), ("busy", None), (None, "/wA="), ("x" + "é" * 2047, None), (None, b64encode(cut).decode()),
+        ]  # fmt: skip
+        assert {each["trace_id"] for each in failures} == {TRACE}
+        lines = (await relay(verb, "show", str(job))).out.splitlines()
+        assert lines[lines.index("  response to attempt 1, 2:") + 1] == "  busy"
+        assert lines[lines.index("  response to attempt 3:") + 1] == "  /wA="
+        assert lines[lines.index("  response to attempt 4:") + 1] == "  x" + "é" * 2047
+
+
+async def test_json_has_the_reason_the_row_the_holder_and_the_attempts(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    head = await insert(entity_key="order-1", **DEAD, holds_lane="true")
+    await fail(connection, head, "500 Internal Server Error", claim=12)
+    job = await insert(entity_key="order-1", status="'blocked'")
+    shown = (await relay("job", "show", str(job), "--json")).json
+    assert shown["why"].endswith("500 Internal Server Error; redrive or discard that job")
+    assert shown["content"] is None
+    assert (shown["job"]["id"], shown["job"]["status"], shown["job"]["failures"]) == (job, "blocked", [])
+    assert (shown["job"]["holder"]["id"], shown["job"]["holder"]["status"]) == (head, "dead")
+    assert shown["job"]["holder"]["finished_at"] == "2026-01-02T03:04:05+00:00"
+    dead = (await relay("job", "show", str(head), "--json")).json
+    [failure] = dead["job"]["failures"]
+    assert (failure["error_class"], failure["status"], failure["duration_s"]) == ("status", 503, 0.25)
+
+
+async def test_a_key_shows_the_job_of_every_destination(relay: Relay, insert: Insert) -> None:
+    done = await insert("billing", key="event-7", **DONE)
+    waiting = await insert("search", key="event-7")
+    await insert("search", key="event-8")
+    shown = await relay("job", "show", "event-7")
+    whys = [line for line in shown.out.splitlines() if line.startswith("job ")]
+    assert whys[0] == f"job {done} for billing: delivered at 2026-01-02 03:04:05Z after 2 attempts"
+    assert whys[1].startswith(f"job {waiting} for search: due for ")
+    assert whys[1].endswith("; no replica is connected")
+    assert len(whys) == 2
+    assert [each["job"]["id"] for each in (await relay("job", "show", "event-7", "--json")).lines] == [done, waiting]
+
+
+async def test_a_number_is_read_as_an_id_before_a_key(relay: Relay, insert: Insert) -> None:
+    first = await insert(key="2")
+    second = await insert(key="77")
+    assert (await relay("job", "show", "2", "--json")).json["job"]["id"] == second
+    assert (await relay("job", "show", "2", "--key", "--json")).json["job"]["id"] == first
+    assert (await relay("job", "show", "77", "--json")).json["job"]["id"] == second
+
+
+async def test_only_finished_jobs_become_too_old_to_be_found_by_key(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    """There are 100,000 newer jobs."""
+    kinds = (RUNNING, {**DEAD, "holds_lane": "false"}, {"attempts": "1", "claims": "1"})
+    old = [await insert(key="old", **kind) for kind in kinds]
+    old += [await insert(key="old", entity_key="e", status="'blocked'"), await insert(None, topic="x.y", key="old")]
+    await insert(key="done", **DONE)
+    async with connection.transaction():
+        # Without triggers, and with claims: such a row is not checked as a producer's input.
+        await connection.execute("SET LOCAL session_replication_role = replica")
+        await connection.execute(
+            "INSERT INTO outbox.job (destination, topic, payload, claims, status, finished_at, holds_lane) "
+            "SELECT 'search', 'order.paid', '{}', 1, 'done', now(), false FROM generate_series(1, 100000)"
+        )
+    assert [each["job"]["id"] for each in (await relay("job", "show", "old", "--json")).lines] == old
+    missed = await relay("job", "show", "done")
+    assert missed.code == 5
+    assert "no unfinished job and none of the newest 100,000 has this idempotency key" in missed.err
+
+
+async def test_the_payload_is_shown_only_on_request(relay: Relay, insert: Insert, connection: Connection) -> None:
+    job = await insert(payload='{"total":  "19.99"}', headers="""'{"X-Shop": "seven"}'""")
+    assert "19.99" not in (await relay("job", "show", str(job))).out
+    assert "seven" not in (await relay("job", "show", str(job), "--json")).out
+    shown = await relay("job", "show", str(job), "--payload")
+    assert shown.out.splitlines()[-2:] == ["  X-Shop: seven", '  {"total":  "19.99"}']
+    content = (await relay("job", "show", str(job), "--payload", "--json")).json["content"]
+    assert content == {"text": '{"total":  "19.99"}', "base64": None, "headers": {"X-Shop": "seven"}}
+    await connection.execute(
+        "UPDATE outbox.job SET payload = NULL, body = '\\xff00', content_type = 'application/x' WHERE id = %s", (job,)
+    )
+    content = (await relay("job", "show", str(job), "--payload", "--json")).json["content"]
+    assert (content["text"], content["base64"]) == (None, "/wA=")
+
+
+async def test_an_unknown_id_or_key_exits_with_5(relay: Relay) -> None:
+    for sought in ("4711", "no-such-key", "9" * 30, "it's"):
+        shown = await relay("job", "show", sought)
+        assert (shown.code, shown.out) == (5, "")
+        assert sought in shown.err
+        assert shown.err.startswith("relay: no job has the id or idempotency key ")
+        assert len(shown.err.splitlines()) == 1
+
+
+async def test_control_characters_are_escaped(relay: Relay, insert: Insert, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('billing', now(), E'so\\x1b[2J\\nthere')"
+    )
+    job = await insert(entity_key="order\x1b]0;x\x07")
+    shown = await relay("job", "show", str(job))
+    assert shown.code == 0
+    assert all(line.isprintable() for line in shown.out.splitlines())
+
+
+async def test_attempts_of_a_deleted_job_are_not_shown(relay: Relay, connection: Connection) -> None:
+    await fail(connection, 5, "503")
+    assert (await relay("job", "show", "5")).code == 5
+
+
+async def test_a_job_scheduled_after_the_year_9999_is_shown(relay: Relay, insert: Insert) -> None:
+    job = await insert(run_at="'9999-12-31 23:59:59-05'", scheduled_at="'9999-12-31 23:59:59-05'")
+    shown = await relay("job", "show", str(job))
+    assert shown.code == 0
+    assert shown.out.startswith(f"job {job} for billing: scheduled for a time after the year 9999, in 29")
+    assert "  due              a time after the year 9999" in shown.out.splitlines()
+    as_json = (await relay("job", "show", str(job), "--json")).json
+    assert as_json["job"]["run_at"] == as_json["job"]["scheduled_at"] == "9999-12-31T23:59:59.999999+00:00"
+    assert (await relay("status")).code == 0
+    cancelled = await relay("job", "cancel", "--destination", "billing", "--yes")
+    assert cancelled.out.startswith("1 matched: 1 cancelled")
+
+
+async def test_a_job_from_before_the_year_1_is_shown(relay: Relay, insert: Insert) -> None:
+    job = await insert(created_at="'0044-03-15 BC'", **DONE | {"finished_at": "'4713-01-01 BC'"})
+    shown = await relay("job", "show", str(job))
+    assert shown.code == 0
+    assert shown.out.startswith(f"job {job} for billing: delivered at a time before the year 1 after 2 attempts")
+
+
+async def test_dead_letters_of_any_year_are_shown(relay: Relay, insert: Insert) -> None:
+    ancient, future = [
+        await insert(**DEAD | {"finished_at": finished, "holds_lane": "false"})
+        for finished in ("'4713-01-01 BC'", "'294276-01-01'")
+    ]
+    listed = await relay("dead", "list")
+    assert [line.split()[:9] for line in listed.out.splitlines()[1:-1]] == [
+        [str(ancient), "billing", "order.paid", "-", "a", "time", "before", "the", "year"]
+    ]
+    assert "dead since a time after the year 9999" in (await relay("dead", "show", str(future))).out

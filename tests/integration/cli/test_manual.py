@@ -1,0 +1,87 @@
+"""The manual docs/reference/cli.md, and shell completion."""
+
+import re
+from pathlib import Path
+
+import click
+
+from relay.cli import main
+from tests.integration.cli.conftest import CONFIGURATION, Relay
+from tests.system.docs.manual import PAGE, manual
+
+
+def commands(group: click.Group, above: str = "relay") -> dict[str, click.Command]:
+    found: dict[str, click.Command] = {}
+    for name, command in group.commands.items():
+        if isinstance(command, click.Group):
+            found |= commands(command, f"{above} {name}")
+        else:
+            found[f"{above} {name}"] = command
+    return found
+
+
+def test_the_manual_is_up_to_date() -> None:
+    committed = PAGE.read_text(encoding="utf-8")
+    assert committed == manual(), "docs/reference/cli.md is out of date: run `make docs`"
+
+
+def test_commands_have_examples_and_options_have_help_texts() -> None:
+    for path, command in commands(main.main).items():
+        example = re.search(r"Example: (.*)", command.help or "")
+        assert example, path
+        assert path.split()[-1] in example[1]
+        for option in command.params:
+            assert isinstance(option, click.Argument) or option.help, f"{path} {option.name}"
+
+
+async def test_the_manual_contains_the_help_text(run_relay: Relay) -> None:
+    result = await run_relay("job", "show", "-h", COLUMNS="120")
+    assert result.code == 0
+    assert result.out.strip() in PAGE.read_text(encoding="utf-8")
+
+
+async def complete(run_relay: Relay, configured: Path, *typed: str) -> list[str]:
+    """Returns bash's completions of the last word in `typed`."""
+    words = " ".join(("relay", "--config", str(configured), *typed))
+    result = await run_relay(
+        _RELAY_COMPLETE="bash_complete", COMP_WORDS=words, COMP_CWORD=str(len(words.split(" ")) - 1),
+        RELAY_DATABASE_DSN="postgresql:///app",
+    )  # fmt: skip
+    assert result.err == ""
+    return [line.removeprefix("plain,") for line in result.out.splitlines() if line]
+
+
+async def test_destinations_are_completed_from_the_configuration(run_relay: Relay, configured: Path) -> None:
+    assert await complete(run_relay, configured, "ping", "") == ["billing", "search"]
+    assert await complete(run_relay, configured, "pause", "se") == ["search"]
+
+
+async def test_the_configuration_file_may_be_named_after_the_command(run_relay: Relay, configured: Path) -> None:
+    for arguments in (
+        ("--config", "nowhere.yaml", "job", "list"),
+        ("job", "list"),
+        ("job", "--config", "b.yaml", "list"),
+    ):
+        result = await run_relay(*arguments, "--config", str(configured.with_name("missing.yaml")))
+        assert result.code == 2
+        assert "missing.yaml" in result.err
+    assert await complete(run_relay, configured.with_name("none"), "ping", "--config", str(configured), "b") == [
+        "billing"
+    ]
+
+
+async def test_commands_are_completed(run_relay: Relay, configured: Path) -> None:
+    assert await complete(run_relay, configured, "job", "") == ["cancel", "erase", "list", "retry", "show"]
+
+
+async def test_completion_ignores_a_broken_configuration(run_relay: Relay, tmp_path: Path) -> None:
+    broken = tmp_path / "broken.yaml"
+    broken.write_text(CONFIGURATION + "x: [")
+    assert await complete(run_relay, broken, "ping", "") == []
+    assert await complete(run_relay, tmp_path / "none.yaml", "ping", "") == []
+
+
+async def test_the_completion_script_for_bash_is_printed(run_relay: Relay) -> None:
+    result = await run_relay(_RELAY_COMPLETE="bash_source")
+    assert result.code == 0
+    assert "_RELAY_COMPLETE=bash_complete" in result.out

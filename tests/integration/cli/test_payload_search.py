@@ -1,0 +1,52 @@
+"""`relay job list --payload` finds jobs by what they contain."""
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.operator import listing
+from relay.operator.bulk import Selection
+from relay.operator.listing import list_jobs, parse_cursor
+from tests.integration.cli.conftest import Insert, Relay
+
+
+async def test_jobs_are_found_by_a_json_path(relay: Relay, insert: Insert) -> None:
+    ada = await insert(payload='{"customer": {"id": 42}}')
+    await insert(payload='{"customer": {"id": 43}}')
+    # PostgreSQL's jsonb cannot represent this one.
+    await insert(payload='{"customer": {"id": 42, "name": "\\u0000"}}')
+    for path in ("$.customer.id == 42", "$.customer ? (@.id == 42)"):
+        found = await relay("job", "list", "--since", "1h", "--payload", path, "--json")
+        assert (found.code, found.err.splitlines()[1:]) == (0, ["relay: 3 payloads examined"])
+        assert [each["id"] for each in found.lines] == [ada]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        (("--payload", "$.a == 1"), "--payload needs --since"),
+        (("--payload", "a ==", "--since", "1h"), "not a JSON path such as $.customer.id == 42"),
+    ],
+)
+async def test_a_search_without_a_time_range_or_path_is_refused(
+    relay: Relay, arguments: tuple[str, ...], reason: str
+) -> None:
+    result = await relay("job", "list", *arguments)
+    assert (result.code, reason in result.err) == (2, True)
+
+
+async def test_a_page_examines_a_limited_number_of_payloads(
+    database: str, insert: Insert, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(listing, "PAYLOADS", 2)
+    ids = [await insert(payload=f'{{"n": {n % 3}}}') for n in range(7)]
+    found, sizes, after = list[int](), list[int](), None
+    async with Database(database, name="test", pool_size=1) as pool:
+        while True:
+            page = await list_jobs(pool, Selection(), most=5, payload="$.n == 0", after=after)
+            found += [job.id for job in page.jobs]
+            sizes.append(page.payloads)
+            if page.cursor is None:
+                break
+            assert not page.complete
+            after = parse_cursor(page.cursor)
+    assert (found, sizes) == ([ids[6], ids[3], ids[0]], [2, 2, 2, 1])

@@ -1,0 +1,135 @@
+"""`relay ping` sends a delivery like a replica's, and prints the outcome."""
+
+import asyncio
+import json
+import re
+import socket
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+from standardwebhooks import Webhook
+
+from tests.integration.cli.conftest import SECRETS, Connection, Relay, configure, rows
+from tests.support.receiver import Arrival, Receiver, status
+
+
+def point_at(configured: Path, url: str) -> None:
+    configure(configured, "http://127.0.0.1:9/hook?token=hunter2-url", url)
+
+
+async def test_a_ping_is_one_signed_delivery_without_a_job(
+    relay: Relay, configured: Path, connection: Connection
+) -> None:
+    async with Receiver() as receiver:
+        point_at(configured, receiver.url("/hook?token=hunter2-url"))
+        result = await relay("ping", "billing")
+    assert (result.code, result.err) == (0, "")
+    assert re.fullmatch(r"billing, after 0\.\d+ s: delivered, status 204\nA job would be done\.\n", result.out)
+    [arrival] = receiver.arrivals
+    Webhook(SECRETS["SIGNING"]).verify(arrival.body, dict(arrival.headers))
+    assert json.loads(arrival.body) == {"type": "relay.ping", "destination": "billing"}
+    sent = [arrival.headers[name] for name in ("Relay-Topic", "Relay-Sequence", "Relay-Attempt", "Authorization")]
+    assert sent == ["relay.ping", "0", "1", SECRETS["BEARER"]]
+    assert arrival.key
+    assert await rows(connection, "SELECT FROM outbox.job") == []
+
+
+async def test_a_dry_run_prints_the_request_without_credentials(
+    relay: Relay, configured: Path, connection: Connection
+) -> None:
+    async with Receiver() as receiver:
+        point_at(configured, receiver.url("/hook?token=hunter2-url"))
+        result = await relay("ping", "billing", "--dry-run")
+    head, _, body = result.out.partition("\n\n")
+    assert (result.code, receiver.arrivals, json.loads(body)["type"]) == (0, [], "relay.ping")
+    assert head.startswith(f"POST {receiver.url('/hook?…')}\n")
+    assert "\nAuthorization: Bearer [withheld]" in head
+    assert await rows(connection, "SELECT FROM outbox.operation") == []
+
+
+async def test_each_ping_has_its_own_key(relay: Relay, configured: Path) -> None:
+    async with Receiver() as receiver:
+        point_at(configured, receiver.url())
+        for _ in range(2):
+            await relay("ping", "billing")
+    assert len({arrival.key for arrival in receiver.arrivals}) == 2
+
+
+@pytest.mark.parametrize("number", [301, 410, 500])
+async def test_a_response_other_than_2xx_exits_with_1(relay: Relay, configured: Path, number: int) -> None:
+    async with Receiver(status(number, Location="http://elsewhere.test/x")) as receiver:
+        point_at(configured, receiver.url())
+        result = await relay("ping", "billing", "--json")
+    assert (result.code, result.err) == (1, "")
+    pinged = result.json
+    assert pinged["duration_s"] > 0
+    assert (pinged["destination"], pinged["delivered"], pinged["status"]) == ("billing", False, number)
+    assert pinged["error_class"] == "status"
+    assert pinged["detail"].startswith(str(number))
+    assert len(receiver.arrivals) == 1
+
+
+async def test_the_response_and_what_it_means_are_printed(relay: Relay, configured: Path) -> None:
+    async def refuse(arrival: Arrival) -> web.Response:
+        return web.Response(status=401, text=f"no secret\x1b matches {arrival.headers['Authorization']}")
+
+    async with Receiver(refuse) as receiver:
+        point_at(configured, receiver.url())
+        result = await relay("ping", "billing")
+    _, advice, response = result.out.splitlines()
+    assert advice.startswith("The receiver does not accept the signature")
+    assert advice.endswith("A job would be retried later.")
+    assert response == r"response: no secret\x1b matches Bearer [withheld]"
+
+
+async def test_a_410_does_not_pause_the_destination(relay: Relay, configured: Path, connection: Connection) -> None:
+    async with Receiver(status(410)) as receiver:
+        point_at(configured, receiver.url())
+        assert (await relay("ping", "billing")).code == 1
+    assert await rows(connection, "SELECT FROM outbox.destination") == []
+
+
+async def test_a_failed_connection_exits_with_1(relay: Relay, configured: Path) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        point_at(configured, f"http://127.0.0.1:{port}/hook?token=hunter2-url")
+        result = await relay("ping", "billing")
+        pinged = (await relay("ping", "billing", "--json")).json
+    assert result.code == 1
+    assert f" s: not delivered, connect: cannot connect to 127.0.0.1:{port}" in result.out
+    assert (pinged["status"], pinged["error_class"]) == (None, "connect")
+
+
+async def test_a_ping_without_a_response_ends_at_the_deadline(relay: Relay, configured: Path) -> None:
+    async def never(_: Arrival) -> web.StreamResponse:
+        await forever.wait()
+        return web.Response()
+
+    forever = asyncio.Event()
+    async with Receiver(never) as receiver:
+        configure(configured, more=f"  slow: {{url: '{receiver.url()}', signed: false, deadline_s: 0.3}}\n")
+        pinged = (await relay("ping", "slow", "--json")).json
+        forever.set()
+    assert (pinged["delivered"], pinged["error_class"]) == (False, "deadline")
+
+
+async def test_a_ping_needs_no_database(run_relay: Relay, configured: Path) -> None:
+    async with Receiver() as receiver:
+        point_at(configured, receiver.url())
+        result = await run_relay(
+            "--config",
+            str(configured),
+            "ping",
+            "billing",
+            RELAY_DATABASE_DSN="postgresql://nowhere.invalid/x",
+            **SECRETS,
+        )
+    assert result.code == 0
+
+
+async def test_an_unknown_destination_exits_with_2_and_a_suggestion(relay: Relay) -> None:
+    result = await relay("ping", "biling")
+    assert (result.code, result.out) == (2, "")
+    assert result.err == "relay: there is no destination biling; did you mean billing?\n"

@@ -1,0 +1,54 @@
+"""A replica deletes finished jobs as its retention is configured."""
+
+from aiohttp import web
+
+from tests.integration.cli.conftest import Connection, rows, until
+from tests.support.receiver import Arrival, Receiver
+from tests.support.replica import Installation
+
+INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', %s, %s)"
+
+
+async def empty(connection: Connection) -> bool:
+    """Whether the table has no jobs."""
+    return not await rows(connection, "SELECT FROM outbox.job")
+
+
+async def test_without_retention_jobs_are_deleted_on_delivery(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    # No sweep runs during this test, so the settle must delete the jobs.
+    installation.configure({"shop": {"url": receiver.url("/")}}, retention={"done_s": 0, "sweep_s": 3600})
+    await installation.start()
+    for number in range(30):
+        await connection.execute(INSERT, (f"order-{number % 3}", str(number)))
+    await receiver.wait_for(30)
+    await until(lambda: empty(connection))
+    for lane in range(3):
+        got = [int(arrival.body) for arrival in receiver.arrivals if int(arrival.body) % 3 == lane]
+        assert got == list(range(lane, 30, 3))
+
+
+async def test_deleting_old_dead_letters_unblocks_their_entities(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    async def refuse(arrival: Arrival) -> web.StreamResponse:
+        return web.Response(status=400 if arrival.body == b"1" else 204)
+
+    receiver.answer = refuse
+    shop = {"url": receiver.url("/"), "permanent_statuses": [400]}
+    installation.configure({"shop": shop}, retention={"dead_s": 0.5, "sweep_s": 0.2})
+    for number in (1, 2, 3):
+        await connection.execute(INSERT, ("order-1", str(number)))
+    replica = await installation.start()
+    deleted = await replica.event("dead_letters_deleted")
+    assert (deleted["destination"], deleted["jobs"]) == ("shop", 1)
+    await receiver.wait_for(3)
+    assert [arrival.body for arrival in receiver.arrivals] == [b"1", b"2", b"3"]
+    await until(lambda: delivered(connection))
+    assert await rows(connection, "SELECT error_class, status FROM outbox.attempt") == [("status", 400)]
+
+
+async def delivered(connection: Connection) -> bool:
+    """Whether the two other jobs are done and the dead letter is deleted."""
+    return await rows(connection, "SELECT status, count(*) FROM outbox.job GROUP BY 1") == [("done", 2)]

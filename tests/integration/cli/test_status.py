@@ -1,0 +1,274 @@
+"""`relay status` counts the jobs of a known table."""
+
+import pytest
+
+from relay import __version__
+from tests.integration.cli.conftest import DEAD, RUNNING, TRACE, Connection, Insert, Relay, words
+
+NORMAL = {"replicas": 1, "breaker": "closed", "affected": 0, "wait_s": 0.0, "error": None, "limit": None}
+
+
+@pytest.fixture
+async def table(insert: Insert, connection: Connection) -> None:
+    """Fills the table: registered, paused, retired and unregistered destinations, with jobs in every state."""
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, topics, paused_at, paused_why, retired_at) VALUES "
+        "('billing', '{order.paid}', NULL, NULL, NULL), ('search', '{order.*}', now(), 'reindexing', NULL), "
+        "('attic', '{}', NULL, NULL, now())"
+    )
+    # billing: 3 due (the oldest 90 s, one of them a retry), 2 later, 1 running, 3 blocked, 2 dead, 1 blocking its lane.
+    await insert(created_at="now() - interval '30 s'", run_at="now() - interval '30 s'")
+    await insert(created_at="now() - interval '90 s'", run_at="now() - interval '1 s'", attempts="2", claims="2")
+    await insert(priority="3")
+    await insert(run_at="now() + interval '1 h'", scheduled_at="now() + interval '1 h'")
+    await insert(entity_key="retries", run_at="now() + interval '1 min'", attempts="1", claims="1", priority="0")
+    await insert(entity_key="runs", **RUNNING)
+    for entity in ("runs", "runs", "retries"):
+        await insert(entity_key=entity, status="'blocked'")
+    await insert(entity_key="blocked", **DEAD, holds_lane="true")
+    await insert(**DEAD, holds_lane="false")
+    # search: paused, 1 due, and 30 done within the last minute, 2 before it; 5 were discarded.
+    await insert("search", created_at="now() - interval '5 s'", run_at="now()")
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
+        "SELECT 'search', 'order.paid', '{}', CASE WHEN n > 32 THEN 'discarded' ELSE 'done' END, "
+        "now() - CASE WHEN n > 30 AND n <= 32 THEN interval '2 min' ELSE interval '10 s' END, false "
+        "FROM generate_series(1, 37) AS n"
+    )
+    # nobody: never registered, 1 running.
+    await insert("nobody", **RUNNING)
+    # 2 unrouted jobs.
+    for _ in range(2):
+        await insert(None, topic="nobody.asked")
+
+
+@pytest.mark.usefixtures("table")
+async def test_as_json(relay: Relay, replica: str) -> None:
+    status = (await relay("status", "--json")).json
+    by_name = {each.pop("name"): each for each in status["destinations"]}
+    assert list(by_name) == ["attic", "billing", "nobody", "search"]
+    assert 90 <= by_name["billing"].pop("oldest_due_age_s") < 150
+    assert 5 <= by_name["search"].pop("oldest_due_age_s") < 65
+    assert by_name["billing"] == {
+        "registered": True, "retired": False, "paused_why": None, "due": 3, "later": 2, "running": 1, "blocked": 3,
+        "blocked_more": False, "dead": 2, "standing_lanes": 1, "done_per_s": 0.0, "condition": NORMAL,
+        "last_5_min": None, "last_hour": None, "disagreement": None,
+    }  # fmt: skip
+    assert by_name["search"] == {
+        "registered": True, "retired": False, "paused_why": "reindexing", "due": 1, "later": 0, "running": 0,
+        "blocked": 0, "blocked_more": False, "dead": 0, "standing_lanes": 0, "done_per_s": 0.5, "condition": NORMAL,
+        "last_5_min": None, "last_hour": None, "disagreement": None,
+    }  # fmt: skip
+    assert (by_name["attic"]["registered"], by_name["attic"]["retired"]) == (True, True)
+    nobody = by_name["nobody"]
+    assert (nobody["registered"], nobody["running"], nobody["oldest_due_age_s"]) == (False, 1, None)
+    assert status["unrouted"] == 2
+    [connected] = status["replicas"]
+    assert (connected["name"], connected["version"]) == (replica, __version__)
+    assert 5_400 <= connected["connected_s"] < 5_460
+
+
+@pytest.mark.usefixtures("table", "replica")
+async def test_as_text(relay: Relay) -> None:
+    result = await relay("status")
+    assert (result.code, result.err) == (0, "")
+    lines = result.out.splitlines()
+    assert lines[0].split() == [
+        "DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED", "BY", "DEAD", "DONE/S",
+    ]  # fmt: skip
+    billing = words(lines[:5], "billing")
+    assert (billing[:2], billing[-6:]) == (["billing", "3"], ["2", "1", "3", "2", "1", "0.0"])
+    assert "min" in billing
+    assert words(lines[:5], "search")[-8:] == ["0", "0", "0", "0", "0", "0.5", "paused:", "reindexing"]
+    assert words(lines[:5], "attic")[-1] == "retired"
+    assert words(lines[:5], "nobody")[1:] == ["0", "-", "0", "1", "0", "0", "0", "0.0", "not", "registered"]
+    assert lines[-2:] == [
+        "2 unrouted jobs: inserted when no destination subscribed to the topic",
+        f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)",
+    ]
+
+
+async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Insert, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, destinations, state) "
+        "SELECT 'r-' || n, '0.1.0', now(), '{billing}', jsonb_build_object('billing', jsonb_build_object("
+        " 'breaker', 'held', 'until', extract(epoch FROM now()) + 3600, 'error', jsonb_build_object("
+        "  'at', 1767323045, 'class', 'status', 'detail', 'answered 503', 'trace_id', %s::text))) "
+        "FROM generate_series(1, 2) n",
+        (TRACE,),
+    )
+    cause = "on hold at 2 of 2 replicas: the receiver sent Retry-After; next request in"
+    text = (await relay("status")).out
+    assert cause in text
+    assert f"billing     2026-01-02 03:04:05Z  {TRACE}  status: answered 503" in text
+    job_id = await insert()
+    assert cause in (await relay("job", "show", str(job_id))).out.splitlines()[0]
+
+
+async def test_one_destination_is_shown_with_its_configuration(relay: Relay, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    await connection.execute(
+        "INSERT INTO outbox.traffic (step, at, destination, delivered, failed, durations)"
+        " VALUES ('minute', now() - interval '10 s', 'billing', 3, 1, '{0,0,4}')"
+    )
+    text = (await relay("status", "billing")).out
+    facts = {name: value.strip() for name, _, value in (line.strip().partition("  ") for line in text.splitlines())}
+    assert facts["url"] == "http://127.0.0.1:9/hook?…"
+    assert facts["attempts"] == "12"
+    assert facts["last hour"] == "4 attempts: 75.0% successful, median 0.018s, 99 % within 0.025s"
+    assert words((await relay("status")).out.splitlines()[2:], "billing")[1:5] == ["4", "75.0%", "0.018s", "0.025s"]
+    shown = (await relay("status", "billing", "--json")).json
+    assert (shown["status"]["name"], shown["configured"]["max_in_flight"]) == ("billing", 64)
+    assert "did you mean billing?" in (await relay("status", "biling")).err
+
+
+async def test_waiting_lanes_are_shown_oldest_first(relay: Relay, insert: Insert, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('off', now(), 'x')")
+    past = {"run_at": "now() - interval '1 s'"}
+    for age, (destination, entity, head) in enumerate(
+        (
+            ("billing", "dead", {**DEAD, "holds_lane": "true"}),
+            ("billing", "runs", RUNNING),
+            ("off", "paused", past),
+            ("billing", "fails", {"run_at": "now() + interval '1 min'", "attempts": "1", "claims": "1"}),
+            ("billing", "later", {"run_at": "now() + interval '1 h'", "scheduled_at": "now() + interval '1 h'"}),
+            ("billing", "due", past),
+            ("billing", "alone", past),
+        )
+    ):
+        await insert(destination, entity_key=entity, created_at=f"now() - interval '{60 - age} min'", **head)
+    for destination, entity in (("billing", "dead"), ("billing", "dead"), ("billing", "runs"), ("off", "paused"),
+                                ("billing", "fails"), ("billing", "later"), ("billing", "due")):  # fmt: skip
+        await insert(destination, entity_key=entity, status="'blocked'")
+    lanes = (await relay("status", "--json")).json["lanes"]
+    assert [(each["entity_key"], each["why"], each["behind"]) for each in lanes] == [
+        ("dead", "dead", 2), ("runs", "running", 1), ("paused", "paused", 1), ("fails", "backoff", 1),
+        ("due", "due", 1), ("later", "scheduled", 1),
+    ]  # fmt: skip
+    assert lanes[-1]["age_s"] == 0
+    text = (await relay("status")).out
+    assert "LONGEST-WAITING LANES" in text
+    assert words(text.splitlines(), "billing dead")[3:5] == ["dead", "2"]
+
+
+async def test_a_lane_of_a_retired_destination_is_shown_as_retired(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, retired_at, paused_at, paused_why) VALUES ('old', now(), now(), 'x')"
+    )
+    for entity, head in (
+        ("dead", DEAD),
+        ("runs", RUNNING),
+        ("due", {}),
+        ("later", {"run_at": "now() + interval '1 h'"}),
+    ):
+        await insert("old", entity_key=entity, **head)
+        await insert("old", entity_key=entity, status="'blocked'")
+    lanes = (await relay("status", "--json")).json["lanes"]
+    assert {each["entity_key"]: each["why"] for each in lanes} == {
+        "dead": "dead", "runs": "running", "due": "retired", "later": "retired",
+    }  # fmt: skip
+    assert words((await relay("status")).out.splitlines(), "old due")[3] == "retired"
+
+
+async def test_busy_lanes_do_not_hide_lanes_blocked_by_a_dead_job(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload, status) "
+        "SELECT name, 'a', 'busy-' || n, '{}', status FROM generate_series(1, 300) AS n, "
+        "unnest('{alpha,billing}'::text[]) AS name, unnest('{pending,blocked}'::text[]) AS status"
+    )
+    await connection.execute("UPDATE outbox.job SET created_at = now() - interval '1 min'")
+    for destination in ("alpha", "billing"):
+        await insert(destination, "blocked", created_at="now() - interval '2 h'", **DEAD, holds_lane="true")
+    await insert("zeta", "waits", created_at="now() - interval '1 h'")
+    await insert("zeta", "waits", status="'blocked'")
+    lanes = (await relay("status", "--json")).json["lanes"]
+    assert {(each["destination"], each["entity_key"], each["why"]) for each in lanes[:3]} == {
+        ("alpha", "blocked", "dead"), ("billing", "blocked", "dead"), ("zeta", "waits", "due"),
+    }  # fmt: skip
+
+
+async def test_an_empty_outbox(relay: Relay) -> None:
+    advice = "no destination is registered: `relay sync` registers the configured ones"
+    assert (await relay("status")).out.splitlines() == [advice, "replicas: none connected"]
+    assert (await relay("job", "list")).out == "no job matches\n"
+    assert (await relay("status", "--json")).json == {
+        "cap": 2_000, "destinations": [], "lanes": [], "unrouted": 0, "replicas": [],
+    }  # fmt: skip
+
+
+async def test_destinations_share_the_cap_of_the_counts(relay: Relay, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(1, 2001)"
+    )
+    for names, cap in ((["billing"], 2_000), (["b", "c"], 666)):
+        await connection.execute("INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])", (names,))
+        status = (await relay("status", "--json")).json
+        [billing] = [each for each in status["destinations"] if each["name"] == "billing"]
+        assert (billing["due"], status["cap"]) == (cap, cap)
+        assert words((await relay("status")).out.splitlines(), "billing")[1] == f"{cap}+"
+
+
+async def test_a_capped_status_has_the_oldest_job_and_blocked_lanes(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    """These jobs lie beyond the first 2,000 rows of their index ranges."""
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(1, 2000)"
+    )
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, finished_at) "
+        "SELECT 'billing', 'a', '{}', 'dead', false, now() FROM generate_series(1, 2000)"
+    )
+    await insert(priority="3", created_at="now() - interval '1 h'", run_at="now() - interval '1 h'")
+    await insert(entity_key="blocked", **DEAD, holds_lane="true")
+    [billing] = (await relay("status", "--json")).json["destinations"]
+    assert (billing["due"], billing["dead"], billing["standing_lanes"]) == (2_000, 2_000, 1)
+    assert billing["oldest_due_age_s"] >= 3_600
+
+
+async def test_blocked_jobs_beyond_the_cap_are_shown_as_0_or_more(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
+        "SELECT 'billing', 'a', 'e' || n, '{}' FROM generate_series(1, 1999) AS n"
+    )
+    await insert(entity_key="last")
+    await insert(entity_key="last", status="'blocked'")
+    [billing] = (await relay("status", "--json")).json["destinations"]
+    assert (billing["blocked"], billing["blocked_more"]) == (0, True)
+    assert "0+" in words((await relay("status")).out.splitlines(), "billing ")
+
+
+async def test_with_a_thousand_destinations_each_count_reaches_20(relay: Relay, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1, 1000) AS n")
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) SELECT 'd77', 'a', '{}' FROM generate_series(1, 21)"
+    )
+    lines = (await relay("status")).out.splitlines()
+    assert words(lines, "d77 ")[1] == "20+"
+
+
+async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, connection: Connection) -> None:
+    """The newest 2,000 finished jobs of two destinations span half a minute, over which the rate is measured."""
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
+        "SELECT CASE n % 2 WHEN 0 THEN 'billing' ELSE 'search' END, 'a', '{}', 'done', "
+        "now() - n / 4000.0 * interval '58 s', false FROM generate_series(1, 4000) AS n"
+    )
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing'), ('search')")
+    # 1,000 jobs of each in that half minute, and in the time since the insert.
+    for each in (await relay("status", "--json")).json["destinations"]:
+        assert 1_000 / 45 < each["done_per_s"] <= 1_000 / 29
+
+
+async def test_the_reader_role_may_see_the_status(relay: Relay, connection: Connection, database: str) -> None:
+    await connection.execute("DROP ROLE IF EXISTS viewer")
+    await connection.execute("CREATE ROLE viewer LOGIN IN ROLE outbox_reader")
+    result = await relay("status", "--json", RELAY_DATABASE_DSN=database.replace("postgres@", "viewer@"))
+    assert result.code == 0

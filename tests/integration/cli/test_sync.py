@@ -1,0 +1,178 @@
+"""`relay sync` registers the configured destinations, and does not undo a newer deploy."""
+
+import re
+import shlex
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.integration.cli.conftest import DEAD, RUNNING, Connection, Insert, Relay, configure, rows
+
+REGISTRY = "SELECT name, topics, on_dead, generation, retired_at IS NOT NULL FROM outbox.destination ORDER BY name"
+
+
+async def test_the_configured_destinations_are_registered_once(relay: Relay, connection: Connection) -> None:
+    first = await relay("sync")
+    assert (first.code, first.out) == (0, "registered: billing, search\nretired: no change\n")
+    assert await rows(connection, REGISTRY) == [
+        ("billing", ["order.paid"], "block", 0, False),
+        ("search", ["*"], "skip", 0, False),
+    ]
+    second = await relay("sync", "--json")
+    assert second.json == {
+        "registered": [],
+        "retired": [],
+        "locked": [],
+        "not_configured": [],
+        "left": [],
+        "inherited": [],
+    }
+
+
+async def test_new_jobs_are_routed_to_registered_destinations(relay: Relay, connection: Connection) -> None:
+    await relay("sync")
+    await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
+    found = await rows(connection, "SELECT destination FROM outbox.job ORDER BY destination")
+    assert found == [("billing",), ("search",)]
+
+
+async def test_a_lower_generation_is_refused_and_changes_nothing(
+    relay: Relay, connection: Connection, configured: Path
+) -> None:
+    assert (await relay("sync", RELAY_REGISTRY_GENERATION="7")).code == 0
+    configure(configured, "[order.paid]", "[order.shipped]")
+    before = await rows(connection, REGISTRY)
+    old = await relay("sync", RELAY_REGISTRY_GENERATION="6")
+    assert (old.code, old.out) == (5, "")
+    assert "the registry has generation 7, but this configuration has registry.generation 6" in old.err
+    assert await rows(connection, REGISTRY) == before
+    assert (await relay("sync", RELAY_REGISTRY_GENERATION="8")).out.startswith("registered: billing, search\n")
+    assert (await rows(connection, REGISTRY))[0] == ("billing", ["order.shipped"], "block", 8, False)
+
+
+async def test_the_same_generation_may_change_the_registry(
+    relay: Relay, connection: Connection, configured: Path
+) -> None:
+    await relay("sync")
+    configure(configured, "[order.paid]", "[order.shipped]")
+    assert (await relay("sync")).out.startswith("registered: billing\n")
+    assert (await rows(connection, REGISTRY))[0][1] == ["order.shipped"]
+
+
+async def test_a_removed_destination_stays_until_it_is_retired(
+    relay: Relay, connection: Connection, configured: Path
+) -> None:
+    await relay("sync")
+    configure(configured, "  search:", "  finder:")
+    left = await relay("sync")
+    assert "search is registered but not configured; `relay sync --retire search` stops routing to it" in left.out
+    assert [name for name, *_, retired in await rows(connection, REGISTRY) if not retired] == [
+        "billing",
+        "finder",
+        "search",
+    ]
+    retired = await relay("sync", "--retire", "search", "--json")
+    assert retired.json == {
+        "registered": [],
+        "retired": ["search"],
+        "locked": [],
+        "not_configured": [],
+        "left": [],
+        "inherited": [],
+    }
+    await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other', '{}')")
+    assert await rows(connection, "SELECT destination FROM outbox.job") == [("finder",)]
+
+
+async def test_retiring_a_destination_reports_its_remaining_jobs(
+    relay: Relay, insert: Insert, configured: Path
+) -> None:
+    await relay("sync")
+    await insert("search")
+    await insert("search", run_at="now() + interval '1 h'")
+    await insert("search", "order-1", **RUNNING)
+    await insert("search", "order-1", status="'blocked'")
+    await insert("search", **DEAD, holds_lane="false")
+    configure(configured, "  search:", "  finder:")
+    await relay("sync")
+    for summary in ("retired: search", "retired: no change"):
+        result = await relay("sync", "--retire", "search")
+        assert result.code == 0
+        remaining = (
+            "search is retired and still has 3 waiting jobs, 1 running job, 1 dead letter: only replicas that still "
+            "have it in their configuration deliver its jobs; `relay job cancel --destination search` cancels the "
+            "waiting jobs; `relay dead discard --destination search` discards the dead letters"
+        )
+        assert result.out.splitlines()[1:] == [summary, remaining]
+    left = {"destination": "search", "waiting": 3, "running": 1, "dead": 1, "cap": 666}
+    assert (await relay("sync", "--retire", "search", "--json")).json["left"] == [left]
+
+
+async def test_a_retired_destination_can_be_registered_again(
+    relay: Relay, connection: Connection, configured: Path
+) -> None:
+    await relay("sync")
+    configure(configured, "  search:", "  finder:")
+    await relay("sync", "--retire", "search")
+    configure(configured)
+    assert (await relay("sync")).out.startswith("registered: search\n")
+    assert not (await rows(connection, REGISTRY))[-1][4]
+
+
+async def test_a_reused_name_is_told_its_jobs_and_the_commands_for_only_these(
+    relay: Relay, connection: Connection, insert: Insert
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, topics, retired_at) VALUES ('search', '{t}', now())"
+    )
+    old = [await insert("search"), await insert("search", **DEAD, holds_lane="false")]
+    *_, sentence = (await relay("sync")).out.splitlines()
+    assert sentence.startswith("search inherits 1 waiting job, 1 dead letter from before this registration")
+    new = await insert("search")
+    listing, *changes = (shlex.split(command)[1:] for command in re.findall("`(.*?)`", sentence))
+    assert sorted(each["id"] for each in (await relay(*listing, "--json")).lines) == old
+    for command in changes:
+        await relay(*command, "--yes")
+    assert await rows(connection, "SELECT id FROM outbox.job WHERE status <> 'discarded'") == [(new,)]
+
+
+async def test_jobs_are_inherited_only_by_the_sync_that_registers_their_name(relay: Relay, insert: Insert) -> None:
+    await insert("billing")
+    await insert("search")
+    await relay("pause", "search")
+    first = (await relay("sync", "--json")).json["inherited"]
+    assert [(each["destination"], each["waiting"]) for each in first] == [("billing", 1), ("search", 1)]
+    assert (await relay("sync", "--json", RELAY_REGISTRY_GENERATION="1")).json["inherited"] == []
+
+
+async def test_only_a_removed_destination_can_be_retired(relay: Relay, connection: Connection) -> None:
+    configured = await relay("sync", "--retire", "search")
+    assert (configured.code, configured.out) == (5, "")
+    assert "search: still configured" in configured.err
+    never = await relay("sync", "--retire", "serach")
+    assert never.code == 5
+    assert never.err == "relay: serach: never registered; registered destinations: none\n"
+    assert await rows(connection, REGISTRY) == []
+
+
+@pytest.mark.parametrize("locked", ["billing", "old"])
+async def test_a_locked_destination_does_not_stop_the_others(
+    relay: Relay, connection: Connection, configured: Path, database: str, locked: str
+) -> None:
+    for name in ("old", "older"):
+        await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{}')", (name,))
+    await relay("sync")
+    configure(configured, "[order.paid]", "[order.shipped]")
+    sync = ("sync", "--retire", "old", "--retire", "older")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("SELECT FROM outbox.destination WHERE name = %s FOR UPDATE", (locked,))
+        result = await relay(*sync)
+    assert result.code == 5
+    reason = "another session holds its row lock in outbox.destination; try again"
+    assert result.err == f"relay: {locked} was not changed: {reason}\n"
+    again = (await relay(*sync, "--json")).json
+    assert again["registered"] + again["retired"] == [locked]
+    assert [(topics, retired) for _, topics, *_, retired in await rows(connection, REGISTRY)] == [
+        (["order.shipped"], False), ([], True), ([], True), (["*"], False),
+    ]  # fmt: skip

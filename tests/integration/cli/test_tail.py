@@ -1,0 +1,40 @@
+"""`relay tail` follows attempts as they end."""
+
+import asyncio
+import os
+import signal
+import sys
+from pathlib import Path
+
+from tests.integration.cli.conftest import DONE, SECRETS, Connection, Insert, fail
+
+# The first read finds these, whenever it comes.
+SOON = "now() + interval '1 min'"
+
+
+async def test_each_attempt_is_printed_once_until_ctrl_c(
+    database: str, configured: Path, insert: Insert, connection: Connection
+) -> None:
+    await insert(**{**DONE, "finished_at": "now() - interval '1 s'"})
+    await fail(connection, await insert(entity_key="order-1"), "answered 503")
+    await connection.execute("UPDATE outbox.attempt SET failed_at = now() + interval '50 s'")
+    await insert("search", **{**DONE, "finished_at": SOON})
+    await insert(**{**DONE, "finished_at": SOON})
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "relay", "tail", "--destination", "billing",
+        stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
+        env={**SECRETS, "PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)},
+    )  # fmt: skip
+    assert process.stdout is not None
+    async with asyncio.timeout(30):
+        lines = [(await process.stdout.readline()).decode().partition(" billing ")[2] for _ in range(2)]
+        await insert(topic="order.sent", **{**DONE, "finished_at": SOON})
+        lines.append((await process.stdout.readline()).decode().partition(" billing ")[2])
+        process.send_signal(signal.SIGINT)
+        rest, _ = await process.communicate()
+    assert lines == [
+        "job 2 order.paid order-1, attempt 1: status: answered 503\n",
+        "job 4 order.paid, attempt 2: delivered\n",
+        "job 5 order.sent, attempt 2: delivered\n",
+    ]
+    assert (rest, process.returncode) == (b"", 0)

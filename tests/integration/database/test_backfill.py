@@ -1,0 +1,333 @@
+"""A new destination gets every event of another one exactly once, in order, while producers go on."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import psycopg
+import pytest
+from psycopg import IsolationLevel
+
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.errors import RelayError
+from relay.model.destination import Destination
+from relay.operator.backfill import Backfiller
+from relay.operator.bulk import Selection
+from relay.operator.cancellation import WaitingJobs
+from relay.operator.jobs import Jobs as SingleJobs
+from relay.operator.registry import Destinations
+from relay.operator.replays import Plan, Replays
+from relay.operator.route import Routed, route
+from tests.conftest import Connection
+from tests.integration.database.jobs import Jobs, claim, dead, done
+
+ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
+# What a destination has of each entity, in the order in which it is delivered.
+CONTENT = """
+SELECT jsonb_object_agg(e.entity_key, e.events)
+  FROM (SELECT entity_key, array_agg(payload::text ORDER BY id) AS events
+          FROM outbox.job
+         WHERE destination = %s
+         GROUP BY entity_key) e
+"""
+
+
+class Backfilling:
+    """Backfills a destination from `m`."""
+
+    def __init__(self, database: Database, name: str) -> None:
+        self.database = database
+        self.name = name
+        # What it says each time that it waits, once it knows for which transactions.
+        self._said: asyncio.Queue[str] = asyncio.Queue()
+
+    async def run(self, **selection: Any) -> int:
+        """Runs it to its end. Returns the number of copies."""
+        backfiller = Backfiller(self.database, actor="ada", tell=self._said.put_nowait)
+        selected = Selection(**{"destination": "m", **selection})
+        return (
+            await backfiller.run(Destination(self.name, "", topics=("t",)), selected, generation=1, why=None)
+        ).copied
+
+    async def waits_for(self, *producers: Connection) -> None:
+        """Waits until it knows that it has to wait for these transactions."""
+        said = await self._said.get()
+        assert all(f"pid {each.info.backend_pid}, " in said for each in producers)
+
+
+# The first destination by name gets an id that is drawn before the look-up of subscribers, the others a later one.
+@pytest.fixture(params=["a", "z"])
+async def backfilling(
+    request: pytest.FixtureRequest,
+    open_database: Callable[..., Awaitable[Database]],
+    connection: Connection,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Backfilling:
+    """A registered destination `m`, and a new one that comes before or after it by name."""
+    monkeypatch.setattr("relay.operator.backfill_steps._PATIENCE_S", -1)
+    await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
+    return Backfilling(await open_database("backfilling"), request.param)
+
+
+Begin = Callable[..., Awaitable[Connection]]
+
+
+@pytest.fixture
+async def begin(database: str) -> AsyncIterator[Begin]:
+    """Opens a transaction of a producer that has taken its snapshot."""
+    async with AsyncExitStack() as stack:
+
+        async def open_(level: IsolationLevel = IsolationLevel.READ_COMMITTED) -> Connection:
+            producer = await stack.enter_async_context(await psycopg.AsyncConnection.connect(database))
+            await producer.set_isolation_level(level)
+            await producer.execute("SELECT count(*) FROM outbox.destination")
+            return producer
+
+        yield open_
+
+
+async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_ends(
+    jobs: Jobs, store: Store, backfilling: Backfilling, begin: Begin
+) -> None:
+    async def insert(entity_key: str, event: str) -> None:
+        await jobs.connection.execute(ENQUEUE, [entity_key, event])
+
+    for number in range(3):
+        await insert("e", f"past {number}")
+    [first] = await claim(store, "m")
+    await store.settle([done(first)])
+    [second] = await claim(store, "m")
+    await store.settle([dead(second, blocks=True)])
+
+    before_ids = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(before_ids)
+    # These two do not see the registration, though they are committed after it.
+    blind, rolled_back = await begin(IsolationLevel.SERIALIZABLE), await begin(IsolationLevel.REPEATABLE_READ)
+    await before_ids.execute(ENQUEUE, ["e", "before the ids"])
+    await before_ids.commit()
+    await backfilling.waits_for(blind, rolled_back)
+    late = await begin()
+    await insert("e", "routed")
+    await blind.execute(ENQUEUE, ["e", "not routed, after one that was"])
+    await blind.commit()
+    await insert("e", "routed after that")
+    await late.execute(ENQUEUE, ["f", "inserted before the cut, committed after it"])
+    await rolled_back.execute(ENQUEUE, ["e", "rolled back"])
+    await rolled_back.rollback()
+    await backfilling.waits_for(late)
+    await insert("e", "after the cut")
+    await late.commit()
+    assert await task == 8
+    await insert("e", "after the end")
+
+    content = await jobs.value(CONTENT, backfilling.name)
+    assert content == await jobs.value(CONTENT, "m")
+    assert [len(events) for events in content.values()] == [9, 1]
+    assert len(await claim(store, backfilling.name)) == 2
+
+
+async def test_events_with_equal_keys_are_all_copied_wherever_a_step_or_the_range_ends(
+    jobs: Jobs, backfilling: Backfilling, begin: Begin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.backfill._WIDTH", 1)
+    insert = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('t', 'e', 'k', to_json(%s))"
+    before = await begin()
+    task = asyncio.create_task(backfilling.run(topic="other"))
+    await backfilling.waits_for(before)
+    blind = await begin(IsolationLevel.SERIALIZABLE)
+    await before.commit()
+    await backfilling.waits_for(blind)
+    producer = await begin()
+    for event in (1, 2):
+        await producer.execute(insert, [event])
+    await blind.commit()
+    await backfilling.waits_for(producer)
+    await producer.execute(insert, [3])
+    await producer.commit()
+    assert await task == 2
+    assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1", "2", "3"]}
+
+
+async def test_a_job_that_is_discarded_at_the_source_meanwhile_keeps_its_place(
+    jobs: Jobs, backfilling: Backfilling, begin: Begin
+) -> None:
+    before = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(before)
+    blind = await begin(IsolationLevel.SERIALIZABLE)
+    await before.commit()
+    await backfilling.waits_for(blind)
+    for event in ("1", "2", "3"):
+        await jobs.connection.execute(ENQUEUE, ["e", event])
+    await jobs.connection.execute(
+        "UPDATE outbox.job SET status = 'discarded', holds_lane = false, finished_at = now()"
+        " WHERE destination = 'm' AND payload::text = '\"2\"'"
+    )
+    await blind.commit()
+    assert await task == 3
+    assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"1"', '"2"', '"3"']}
+
+
+class DeadError(Exception):
+    """The process has ended."""
+
+
+async def test_a_backfill_that_dies_after_every_step_ends_the_same(
+    jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.backfill._WIDTH", 3)
+    transact, steps = backfilling.database.transact, list[str]()
+
+    async def die(*statements: Any, **options: Any) -> Any:
+        found = await transact(*statements, **options)
+        if (step := statements[-1][0]).startswith("backfill_") and found != [[(0, 0)]]:
+            steps.append(step)
+            raise DeadError
+        return found
+
+    monkeypatch.setattr(backfilling.database, "transact", die)
+    ended = False
+    while not ended:
+        for key in ("e", "f"):
+            await jobs.connection.execute(ENQUEUE, [key, f"{len(steps)}"])
+        with suppress(DeadError):
+            await backfilling.run()
+            ended = True
+    assert steps[:3] == ["backfill_start", "backfill_register", "backfill_cut"]
+    assert steps[3:] == ["backfill_copy"] * 3
+    assert await jobs.value(CONTENT, backfilling.name) == await jobs.value(CONTENT, "m")
+    assert await jobs.value("SELECT paused_at IS NULL FROM outbox.destination WHERE name = %s", backfilling.name)
+
+
+async def test_a_backfill_copies_what_is_selected_and_not_given_up(
+    jobs: Jobs, store: Store, backfilling: Backfilling
+) -> None:
+    old, scheduled, discarded, other = await jobs.add_many(4, destination="m")
+    await jobs.change(old, "created_at = now() - interval '3 d'")
+    await jobs.change(scheduled, "run_at = now() + interval '1 d', scheduled_at = now() + interval '1 d'")
+    await jobs.change(discarded, "status = 'discarded', holds_lane = false, finished_at = now()")
+    await jobs.change(other, "topic = 'u'")
+    assert await backfilling.run(since=timedelta(days=1)) == 1
+    same = "SELECT count(DISTINCT (run_at, scheduled_at, idempotency_key)) = 1 FROM outbox.job WHERE run_at > now()"
+    assert await jobs.value(same)
+    assert await claim(store, backfilling.name) == []
+
+
+async def test_jobs_delivered_meanwhile_are_kept_even_without_retention(
+    jobs: Jobs, backfilling: Backfilling, begin: Begin
+) -> None:
+    await jobs.connection.execute(ENQUEUE, ["e", "past"])
+    store = Store(backfilling.database, locked_by="r", lease_s=60, keep_done=False)
+    producer = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(producer)
+    await store.settle([done(job) for job in await claim(store, "m")])
+    assert (await store.retain_jobs(0, limit=10)).rows == 0
+    await producer.commit()
+    assert await task == 1
+    assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"past"']}
+    assert (await store.retain_jobs(0, limit=10)).rows == 1
+
+
+async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
+    jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.backfill._WIDTH", 2)
+    monkeypatch.setattr("relay.operator.backfill._REMOVED_AT_ONCE", 2)
+    name, database = backfilling.name, backfilling.database
+    [older] = await jobs.add_many(1, destination=name)
+    for number in range(2):
+        await jobs.connection.execute(ENQUEUE, ["e", f"past {number}"])
+    aborting = Backfiller(database, actor="ada", tell=lambda _: None)
+    transact = database.transact
+
+    async def die(*statements: Any, **options: Any) -> Any:
+        found = await transact(*statements, **options)
+        if statements[-1][0] in ("backfill_copy", "backfill_undo"):
+            raise DeadError
+        return found
+
+    with monkeypatch.context() as patched:
+        patched.setattr(database, "transact", die)
+        with suppress(DeadError):
+            await backfilling.run()
+        for number in range(2):
+            await jobs.connection.execute(ENQUEUE, ["e", f"routed {number}"])
+        with suppress(DeadError):
+            await aborting.abort(name, why="too much")
+    with pytest.raises(RelayError, match="is being aborted"):
+        await backfilling.run()
+    assert await aborting.abort(name, why="too much") == 1
+    with pytest.raises(RelayError, match="no backfill"):
+        await aborting.abort(name, why=None)
+    left = "SELECT array_agg(id) FROM outbox.job WHERE destination = %s AND status = 'pending'"
+    assert await jobs.value(left, name) == [older]
+    assert await jobs.value("SELECT array_agg(name) FROM outbox.destination") == ["m"]
+    assert await backfilling.run() == 4
+
+
+async def test_an_abort_ends_a_backfill_that_runs(jobs: Jobs, backfilling: Backfilling, begin: Begin) -> None:
+    await jobs.connection.execute(ENQUEUE, ["e", "past"])
+    producer = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(producer)
+    waits = asyncio.Event()
+    aborting = Backfiller(backfilling.database, actor="ada", tell=lambda _: waits.set())
+    abort = asyncio.create_task(aborting.abort(backfilling.name, why=None))
+    await waits.wait()
+    await producer.commit()
+    with pytest.raises(RelayError, match="was aborted"):
+        await task
+    assert await abort == 0
+    assert await jobs.value("SELECT array_agg(name) FROM outbox.destination") == ["m"]
+
+
+async def test_what_would_break_the_seam_is_refused_meanwhile(
+    jobs: Jobs, store: Store, backfilling: Backfilling, begin: Begin
+) -> None:
+    name, database = backfilling.name, backfilling.database
+    registry = Destinations(database)
+
+    async def refusal(attempt: Awaitable[object]) -> str:
+        with pytest.raises(RelayError) as refused:
+            await attempt
+        return str(refused.value)
+
+    assert "there is no destination x" in await refusal(backfilling.run(destination="x"))
+    assert f"there is no destination {name}" in await refusal(backfilling.run(destination=name))
+    await jobs.connection.execute(ENQUEUE, ["e", "1"])
+    producer = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(producer)
+    new = Destination(name, "", topics=("other",))
+    assert (await registry.sync([new], generation=1, retire=[])).registered == []
+    assert "is being backfilled" in await refusal(registry.resume(name))
+    await jobs.connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('u', '1')")
+    await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('u', '{u}')")
+    assert "during the backfill of" in await refusal(route(database, Routed(dry_run=False), actor="ada"))
+    at = datetime.now(UTC)
+    routed = await jobs.add(destination=name)
+    assert "would copy job" in await refusal(SingleJobs(database, actor="ada").cancel(routed, None))
+    cancelled = await WaitingJobs(database, actor="ada").cancel(Selection(destination=name))
+    assert (cancelled.refused, cancelled.changed) == (1, 0)
+    planned = Replays(database).start(
+        Plan("m", first_at=at, last_at=at), Selection(destination="m"), rate_per_s=1, why=None
+    )
+    assert "or a backfill of m runs" in await refusal(planned)
+    [dead_letter] = await jobs.add_many(1, destination="u")
+    await jobs.change(dead_letter, "status = 'dead', holds_lane = false, finished_at = now() - interval '1 d'")
+    assert await store.retain_dead(1, limit=10) == {}
+    # It adds the destination without topics.
+    assert (await registry.pause(name, "too early", for_s=0)).changed
+    assert "is being backfilled itself" in await refusal(Backfilling(database, "x").run(destination=name))
+    assert "while a backfill copies" in await refusal(Replays(database).plan(Selection(destination="m")))
+    await producer.commit()
+    assert await task == 1
+    topics = await jobs.value("SELECT topics FROM outbox.destination WHERE name = %s AND paused_at IS NULL", name)
+    assert topics == ["t"]
+    assert f"{name} was backfilled from m" in await refusal(backfilling.run())
+    assert (await registry.sync([new], generation=1, retire=[])).registered == [name]

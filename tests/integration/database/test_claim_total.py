@@ -1,0 +1,73 @@
+"""A limit of jobs in flight for all replicas together."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.model.claim import Claimed
+from tests.integration.database.jobs import BUDGET, Jobs, done, ranges
+
+LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
+
+
+async def claim(store: Store, total: int, free: int = 64) -> Claimed:
+    """Claims jobs of `a`, of which the whole fleet may run `total`."""
+    return await store.claim_within({"a": total}, ranges("a", free=free, width=free), payload_bytes=BUDGET)
+
+
+async def test_running_jobs_of_every_replica_count(store: Store, other: Store, jobs: Jobs) -> None:
+    await jobs.add_many(10)
+    first = await claim(store, 5, free=3)
+    assert (len(first.jobs), first.left) == (3, {"a": 5})
+    second = await claim(other, 5)
+    assert (len(second.jobs), second.left) == (2, {"a": 2})
+    third = await claim(store, 5)
+    assert (third.jobs, third.scanned, third.left) == ([], [], {"a": 0})
+    await store.settle([done(job) for job in first.jobs])
+    assert len((await claim(other, 5)).jobs) == 3
+
+
+async def test_a_lower_limit_starts_nothing_until_enough_jobs_ended(store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(10)
+    running = (await claim(store, 5)).jobs
+    assert (await claim(store, 2)).left == {"a": 0}
+    await store.settle([done(job) for job in running[:4]])
+    assert len((await claim(store, 2)).jobs) == 1
+
+
+async def test_nobody_waits_for_a_replica_that_is_claiming(
+    store: Store, jobs: Jobs, open_database: Callable[..., Awaitable[Database]]
+) -> None:
+    await jobs.add_many(3)
+    async with (await open_database()).transaction() as transaction:
+        assert await transaction.fetch("total_locks", {"names": ["a", "b"]}) == [("a",), ("b",)]
+        claimed = await claim(store, 5)
+        assert (claimed.jobs, claimed.left) == ([], {"a": None})
+    assert len((await claim(store, 5)).jobs) == 3
+
+
+async def test_concurrent_claims_never_exceed_the_limit(replica: Callable[[str], Awaitable[Store]], jobs: Jobs) -> None:
+    await jobs.add_many(200)
+    stores = [await replica(f"r{number}") for number in range(6)]
+    most = 0
+
+    async def work(store: Store) -> int:
+        nonlocal most
+        sent = 0
+        while await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'pending'"):
+            claimed = (await claim(store, 4)).jobs
+            most = max(most, await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'"))
+            sent += len((await store.settle([done(job) for job in claimed])).tokens) if claimed else 0
+        return sent
+
+    assert sum(await asyncio.gather(*map(work, stores))) == 200
+    assert most == 4
+
+
+async def test_each_destination_has_its_own_limit(store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(5, destination="a")
+    await jobs.add_many(5, destination="b")
+    asked = [*ranges("a", free=9, width=9), *ranges("b", free=9, width=9)]
+    claimed = await store.claim_within({"a": 1, "b": 3}, asked, payload_bytes=BUDGET)
+    assert sorted(job.destination for job in claimed.jobs) == ["a", "b", "b", "b"]

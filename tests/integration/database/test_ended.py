@@ -1,0 +1,27 @@
+"""A session that the server has ended because it was idle."""
+
+import pytest
+
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.pool import Database
+from tests.integration.database.jobs import Jobs
+
+ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'silent'"
+
+
+async def stay_silent(database: Database, jobs: Jobs) -> None:
+    """Opens a transaction, and continues it after the server has ended the session."""
+    async with database.transaction() as transaction:
+        await transaction.fetch("now", {})
+        while not await jobs.value(ENDED):
+            pass
+        await transaction.fetch("now", {})
+
+
+async def test_a_session_that_the_server_ended_counts_as_unavailable(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="silent", pool_size=1, statement_timeout_s=0.2) as silent:
+        with pytest.raises(UNAVAILABLE):
+            await stay_silent(silent, jobs)
+        # The pool has replaced the connection.
+        async with silent.transaction() as transaction:
+            assert await transaction.fetch("now", {})

@@ -1,0 +1,210 @@
+"""Which events of the relay are written, for whom, and what happens if one cannot be."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
+from relay.model.delivery import Settlement
+from relay.operator.registry import Destinations
+from tests.integration.database.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
+
+REFUSE = "ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (NOT starts_with(topic, 'relay.')) NOT VALID"
+ACCEPT = "ALTER TABLE outbox.job DROP CONSTRAINT IF EXISTS no_events"
+
+
+@pytest.fixture
+async def watched(jobs: Jobs) -> Jobs:
+    """The jobs, with destinations `ops` and `a` subscribed to all events, and `b` to all topics."""
+    await jobs.connection.execute(
+        "INSERT INTO outbox.destination (name, topics) VALUES ('a', '{relay.*}'), ('b', '{*}'), ('ops', '{relay.*}')"
+    )
+    return jobs
+
+
+async def events(jobs: Jobs, topic: str = "relay.job.dead") -> list[tuple[str, str, dict[str, Any]]]:
+    """Returns the receiver, the entity key and the data of each event of a topic, ordered by id."""
+    query = "SELECT destination, entity_key, payload -> 'data' FROM outbox.job WHERE topic = %s ORDER BY id"
+    return [tuple(row) for row in await (await jobs.connection.execute(query, [topic])).fetchall()]
+
+
+async def test_a_settle_writes_one_event_for_each_destination(store: Store, watched: Jobs) -> None:
+    of_a, of_c = await watched.add_many(3), await watched.add_many(2, destination="c")
+    claimed = [*await claim(store), *await claim(store, "c")]
+    await store.settle([*(dead(job, blocks=False) for job in claimed[1:]), done(claimed[0])])
+    told = {"why": "answered 503"}
+    of_c_told = {"count": 2, "job_ids": of_c, **told}
+    assert await events(watched) == [
+        ("ops", "a", {"count": 2, "job_ids": of_a[1:], **told}),
+        ("a", "c", of_c_told),
+        ("ops", "c", of_c_told),
+    ]
+
+
+async def test_an_event_has_at_most_100_ids(store: Store, watched: Jobs) -> None:
+    ids = await watched.add_many(102)
+    await store.settle([dead(job, blocks=False) for job in await claim(store, free=200, width=200)])
+    [(_, _, data)] = await events(watched)
+    assert (data["count"], data["job_ids"]) == (102, ids[:100])
+
+
+async def test_dead_events_make_no_events(store: Store, watched: Jobs) -> None:
+    await watched.add(topic="relay.job.dead")
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    assert await watched.value("SELECT count(*) FROM outbox.job") == 1
+
+
+async def test_a_late_outcome_makes_no_event(store: Store, watched: Jobs) -> None:
+    id_ = await watched.add()
+    [job] = await claim(store)
+    await store.settle([dead(job, blocks=False)])
+    assert settled_ids(await store.settle([dead(job, blocks=False)])) == set()
+    assert [data["job_ids"] for _, _, data in await events(watched)] == [[id_]]
+
+
+async def test_a_job_that_dies_by_an_expired_lease_makes_an_event(store: Store, watched: Jobs) -> None:
+    id_ = await watched.add(max_attempts=1, attempts=1, claims=1)
+    await claim(store)
+    await watched.change(id_, "locked_until = now() - interval '1 s'")
+    await reclaim(store, webhook())
+    why = "the lease expired before an outcome was written"
+    assert await events(watched) == [("ops", "a", {"count": 1, "job_ids": [id_], "why": why})]
+
+
+async def test_without_a_subscriber_nothing_is_written(store: Store, jobs: Jobs) -> None:
+    await jobs.add()
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    assert await jobs.value("SELECT count(*) FROM outbox.job") == 1
+
+
+async def test_a_pause_and_its_end_make_events(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs
+) -> None:
+    registry = Destinations(await open_database(), actor="ada")
+    for name in ("a", "new"):
+        assert (await registry.pause(name, "closed")).changed
+        assert not (await registry.pause(name, "closed")).changed
+        assert await registry.resume(name)
+    paused = {"why": "closed", "until": None}
+    told = [("ops", "a"), ("a", "new"), ("ops", "new")]
+    assert await events(watched, "relay.destination.paused") == [(*each, paused) for each in told]
+    assert await events(watched, "relay.destination.resumed") == [(*each, {}) for each in told]
+    operation = {"actor": "ada", "verb": "pause", "why": "closed", "count": 0, "job_ids": []}
+    assert (await events(watched, "relay.operation"))[0] == ("ops", "a", operation)
+
+
+async def test_a_pause_that_replaces_another_makes_an_event(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs
+) -> None:
+    registry = Destinations(await open_database(), actor="ada")
+    await registry.pause("a", "maintenance", for_s=60)
+    await registry.pause("a", "incident")
+    _, second = await events(watched, "relay.destination.paused")
+    assert second == ("ops", "a", {"why": "incident", "until": None})
+
+
+SINCE = "UPDATE outbox.destination SET failing_since = now() - interval '301 s' WHERE failing_since IS NOT NULL"
+FAILED = [(webhook(), "answered 503")]
+DELIVERED = [(webhook(), None)]
+
+
+async def test_the_fleet_reports_a_failing_destination_once(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs
+) -> None:
+    connections = await open_database()
+    one, two = Fleet(connections, [], name="one"), Fleet(connections, [], name="two")
+    await one.report(FAILED)
+    await one.report(DELIVERED)
+    await watched.connection.execute(SINCE)
+    await two.report(FAILED)
+    assert await events(watched, "relay.destination.failing") == []
+    await watched.connection.execute(SINCE)
+    for fleet in (one, two, one):
+        await fleet.report(FAILED)
+    [(_, _, data)] = await events(watched, "relay.destination.failing")
+    assert data["why"] == "answered 503"
+    for fleet in (one, two):
+        await fleet.report(DELIVERED)
+    assert await events(watched, "relay.destination.recovered") == [("ops", "a", {})]
+
+
+async def test_a_delivery_counts_though_its_destination_was_locked(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs
+) -> None:
+    """Otherwise the next failure, however late, would look like the end of a long outage."""
+    fleet = Fleet(await open_database(), [], name="one")
+    await fleet.report(FAILED)
+    async with watched.connection.transaction():
+        await watched.connection.execute("SELECT FROM outbox.destination WHERE name = 'a' FOR UPDATE")
+        await fleet.report(DELIVERED)
+    failing_since = "SELECT failing_since FROM outbox.destination WHERE name = 'a'"
+    assert await watched.value(failing_since) is not None
+    await fleet.report([])
+    assert await watched.value(failing_since) is None
+
+
+async def test_a_destination_that_fails_for_too_long_is_paused(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs
+) -> None:
+    connections = await open_database()
+    fleet, registry = Fleet(connections, [], name="one"), Destinations(connections)
+    failed = [(replace(webhook(), pause_after_s=300.0), "answered 503")]
+    await fleet.report(failed)
+    await fleet.report(failed)
+    assert [each.name for each in await registry.registered() if each.paused] == []
+    await watched.connection.execute(SINCE)
+    for _ in range(2):
+        await fleet.report(failed)
+    [(_, _, data)] = await events(watched, "relay.destination.paused")
+    assert data["why"].startswith("no delivery since 20")
+    assert data["why"].endswith("Z: answered 503")
+    # After a resume it has the whole time again.
+    assert await registry.resume("a")
+    await fleet.report(failed)
+    assert [each.name for each in await registry.registered() if each.paused] == []
+
+
+async def test_a_dead_job_that_holds_back_others_is_reported_once(store: Store, watched: Jobs) -> None:
+    blocking, _ = await watched.add_many(2, "e1")
+    await watched.add("e2")
+    await store.settle([dead(job, blocks=True) for job in await claim(store)])
+
+    async def report(blocked_after_s: float) -> list[dict[str, Any]]:
+        destination = replace(webhook(), blocked_after_s=blocked_after_s)
+        assert await store.report_blocked([destination], ("", 0), limit=10) == ("", 0)
+        return [data for _, _, data in await events(watched, "relay.entity.blocked")]
+
+    assert await report(60.0) == []
+    told = [{"count": 1, "job_ids": [blocking]}]
+    assert (await report(0.0), await report(0.0)) == (told, told)
+    await watched.change(blocking, "finished_at = clock_timestamp()")
+    assert await report(0.0) == told * 2
+
+
+@pytest.fixture
+async def refusing(watched: Jobs) -> Any:
+    """A table that refuses events."""
+    await watched.connection.execute(REFUSE)
+    yield watched
+    await watched.connection.execute(ACCEPT)
+
+
+async def test_an_event_that_cannot_be_written_aborts_its_settle_once(
+    open_database: Callable[..., Awaitable[Database]], refusing: Jobs
+) -> None:
+    lost: list[str] = []
+    store = Store(await open_database("losing", on_event_lost=lost.append), locked_by="losing", lease_s=60)
+    id_ = await refusing.add()
+    [job] = await claim(store)
+    gone = Settlement(job, "dead", pauses=True, failure=FAILURE)
+    with pytest.raises(CONFLICTS):
+        await store.settle([gone])
+    assert (await refusing.count("running"), lost) == (1, [])
+    assert settled_ids(await store.settle([gone], patient=False)) == {id_}
+    assert {text.split()[3] for text in lost} == {"relay.job.dead", "relay.destination.paused", "relay.operation"}
+    assert await refusing.count("dead") == 1

@@ -1,0 +1,108 @@
+"""Live replicas that disagree on a destination's URL or secrets for longer than a rollout are found."""
+
+import hashlib
+from dataclasses import replace
+
+import pytest
+
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
+from relay.database.store.fleet import Fleet
+from relay.model.destination import Destination
+from relay.rules.fingerprints import ROLLOUT_S
+from tests.integration.database.fleets import compare
+from tests.support.table import rows
+
+SHOP = Destination("shop", "https://shop.example/hunter2", secrets=(b"hunter2",))
+MOVED = replace(SHOP, url="https://staging.example/")
+MAIL = Destination("mail", "https://mail.example/")
+STORED = "SELECT fingerprint IS NOT NULL, fingerprints FROM outbox.replica ORDER BY name"
+
+
+@pytest.fixture
+async def connections(open_database):
+    return await open_database()
+
+
+@pytest.fixture
+def fleets(connections):
+    """Makes the replicas a, b …, each with its list of destinations."""
+    return lambda *configured: [Fleet(connections, each, name="abc"[n]) for n, each in enumerate(configured)]
+
+
+async def found(connections):
+    [published] = await connections.transact(FINGERPRINTS)
+    return {name: (each.about, each.groups) for name, each in disagreements(published).items()}
+
+
+async def test_different_urls_are_found_until_a_reload_ends_them(connections, fleets):
+    a, b = fleets([SHOP], [MOVED, MAIL])
+    await compare(a, b)
+    assert await found(connections) == {"shop": (["url"], [["a"], ["b"]])}
+    b.configure([SHOP, MAIL])
+    await b.beat({}, idle=False)
+    assert await found(connections) == {}
+
+
+async def test_different_secrets_are_found_while_both_replicas_live(connections, connection, fleets):
+    await compare(*fleets([SHOP], [replace(SHOP, secrets=(b"other",))]))
+    assert await found(connections) == {"shop": (["secrets"], [["a"], ["b"]])}
+    await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '16 s' WHERE name = 'b'")
+    assert await found(connections) == {}
+
+
+async def test_a_rollout_is_no_disagreement(connections, connection, fleets):
+    await compare(*fleets([SHOP], [MOVED]), ago_s=ROLLOUT_S / 2)
+    assert [list(each) for _, each in await rows(connection, STORED)] == [["shop"], ["shop"]]
+    assert await found(connections) == {}
+
+
+async def test_a_slow_rotation_is_no_disagreement_and_its_last_step_gets_its_own_time(connections, fleets):
+    a, b = fleets([SHOP], [replace(SHOP, secrets=(b"new", *SHOP.secrets))])
+    await compare(a, b)
+    assert await found(connections) == {}
+    b.configure([replace(SHOP, secrets=(b"new",))])
+    await compare(a, b, ago_s=0)
+    assert await found(connections) == {}
+
+
+async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connections, connection, fleets):
+    a, b = fleets([SHOP], [MOVED])
+    await compare(a, b)
+    b.configure([replace(MOVED, headers=(("Authorization", "Bearer renewed"),)), MAIL])
+    await compare(a, b, ago_s=0)
+    assert list(await found(connections)) == ["shop"]
+    await connection.execute("DELETE FROM outbox.replica WHERE name = 'b'")
+    await b.beat({}, idle=False)
+    assert list(await found(connections)) == ["shop"]
+
+
+@pytest.mark.parametrize("other", [SHOP, MAIL], ids=["the same destination", "another destination"])
+async def test_replicas_that_cannot_disagree_store_nothing_about_single_secrets(connection, fleets, other):
+    await compare(*fleets([SHOP], [other]))
+    assert await rows(connection, STORED) == [(True, {}), (True, {})]
+
+
+async def test_a_replica_alone_stores_no_fingerprint(connection, fleets):
+    await compare(*fleets([SHOP]))
+    assert await rows(connection, STORED) == [(False, {})]
+
+
+async def test_fingerprints_hold_no_secret_and_are_withdrawn_after_a_rollout(connection, fleets):
+    a, b = fleets([SHOP], [MOVED])
+    await compare(a, b)
+    stored = str(await rows(connection, "SELECT r::text FROM outbox.replica r"))
+    assert "since" in stored
+    for text in ("hunter2", "example", b"hunter2".hex(), hashlib.sha256(b"hunter2").hexdigest()[:8]):
+        assert text not in stored
+    await a.leave(idle=False)
+    await compare(b)
+    assert await rows(connection, STORED) == [(True, {})]
+
+
+async def test_a_replica_that_reports_nothing_is_left_out(connections, connection, fleets):
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('old', '0.1.0', now(), '{shop}')"
+    )
+    await compare(*fleets([SHOP]))
+    assert await rows(connection, STORED) == [(True, {}), (False, {})]
+    assert await found(connections) == {}

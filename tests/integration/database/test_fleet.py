@@ -1,0 +1,127 @@
+"""The table of live replicas: who is in it, and who knows whom."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from relay import __version__
+from relay.database.connection.pool import Database
+from relay.database.store.fleet import Fleet
+from relay.model.destination import Destination
+from tests.conftest import Connection
+from tests.support.table import rows, value
+
+Join = Callable[[str], Awaitable[Fleet]]
+EXPIRE = "UPDATE outbox.replica SET seen_at = now() - interval '16 s' WHERE name = %s"
+IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
+
+
+@pytest.fixture
+async def join(open_database: Callable[..., Awaitable[Database]]) -> Join:
+    """Starts a replica with this name."""
+
+    async def start(name: str) -> Fleet:
+        return Fleet(await open_database(), [Destination("shop", ""), Destination("mail", "")], name=name)
+
+    return start
+
+
+async def known(fleet: Fleet) -> dict[str, bool]:
+    """Every live replica after a beat, and whether it knows this one."""
+    return {each.name: each.knows for each in await fleet.beat({}, idle=False)}
+
+
+async def test_a_replica_publishes_its_version_and_destinations(join: Join, connection: Connection) -> None:
+    fleet = await join("one")
+    await known(fleet)
+    assert await rows(connection, "SELECT name, version, destinations FROM outbox.replica") == [
+        ("one", __version__, ["mail", "shop"])
+    ]
+    fleet.configure([Destination("mail", "")])
+    await known(fleet)
+    assert await value(connection, "SELECT destinations FROM outbox.replica") == ["mail"]
+
+
+async def test_every_replica_seen_after_a_join_knows_the_new_one(join: Join) -> None:
+    one, two = await join("one"), await join("two")
+    # Its own first beat does not count, since another replica may be joining at the same time.
+    assert await known(one) == {"one": False}
+    assert await known(one) == {"one": True}
+    assert await known(two) == {"one": False, "two": False}
+    assert await known(two) == {"one": False, "two": True}
+    assert await known(one) == {"one": True, "two": True}
+    assert await known(two) == {"one": True, "two": True}
+
+
+async def test_a_replica_that_leaves_or_is_silent_for_15_s_is_gone(join: Join, connection: Connection) -> None:
+    one, two, three = [await join(name) for name in ("one", "two", "three")]
+    for each in (two, three, one):
+        await known(each)
+    await two.leave(idle=False)
+    await connection.execute(EXPIRE, ("three",))
+    assert await known(one) == {"one": True}
+    # After a freeze it joins again, as if it were new.
+    assert await known(three) == {"one": False, "three": False}
+
+
+async def test_rows_that_were_deleted_come_back_with_the_next_beat(join: Join, connection: Connection) -> None:
+    one, two = await join("one"), await join("two")
+    await known(one)
+    await known(two)
+    await connection.execute("TRUNCATE outbox.replica")
+    assert await known(one) == {"one": False}
+    assert await known(two) == {"one": False, "two": False}
+
+
+async def test_a_clock_that_is_set_back_separates_no_replicas(join: Join, connection: Connection) -> None:
+    one, two = await join("one"), await join("two")
+    for each in (one, two, one, two):
+        await known(each)
+    await connection.execute(
+        "UPDATE outbox.replica SET seen_at = seen_at + interval '1 h', joined_at = joined_at + interval '1 h'"
+    )
+    for each in (one, two, one):
+        await known(each)
+    assert await known(two) == {"one": True, "two": True}
+
+
+async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, connection: Connection) -> None:
+    await known(await join("killed"))
+    await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '2 min'")
+    await known(await join("new"))
+    assert await rows(connection, "SELECT name FROM outbox.replica") == [("new",)]
+
+
+async def test_the_last_replica_lowers_the_idle_flag(join: Join, connection: Connection) -> None:
+    one, two = await join("one"), await join("two")
+    await one.beat({}, idle=False)
+    assert not await value(connection, IDLE)
+    await two.beat({}, idle=True)
+    assert await value(connection, IDLE)
+    await one.leave(idle=True)
+    assert await value(connection, IDLE)
+    await two.leave(idle=True)
+    assert not await value(connection, IDLE)
+
+
+async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
+    one, two = await join("one"), await join("two")
+    state = {
+        "shop": {"breaker": "held", "until": 1.7e9, "error": {"detail": "503"}},
+        "mail": {"breaker": "open", "until": 1.7e9},
+    }
+    await one.beat(state, idle=False)
+    assert {each.name: each.held for each in await two.beat(state, idle=False)} == {"one": {"shop": 1.7e9}, "two": {}}
+
+
+async def test_a_beat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:
+    await connection.execute("TRUNCATE outbox.operation")
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES "
+        "('over', now(), now(), 'x'), ('later', now(), now() + interval '1 h', 'x'), ('open', now(), NULL, 'x')"
+    )
+    await known(await join("one"))
+    paused = "SELECT name FROM outbox.destination WHERE paused_at IS NOT NULL ORDER BY name"
+    assert await rows(connection, paused) == [("later",), ("open",)]
+    operations = await rows(connection, "SELECT actor, verb, destination FROM outbox.operation")
+    assert operations == [("one", "resume", "over")]

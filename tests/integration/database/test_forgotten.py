@@ -1,0 +1,104 @@
+"""Which commits of a replica survive a crash of PostgreSQL."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.database.store.jobs import Store
+from tests.conftest import POOLER, Connection
+from tests.integration.database.crash import CrashingDatabase, crashable
+from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
+from tests.support.postgres import Postgres
+
+pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to the tests' shared server")
+
+PREPARED_AFTER = 6
+Crash = Callable[[Callable[[Jobs], Awaitable[None]]], Awaitable[list[str]]]
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[Postgres]:
+    """The server that crashes."""
+    with crashable() as postgres:
+        yield postgres
+
+
+@pytest.fixture(scope="module")
+async def migrated(server: Postgres) -> str:
+    """A migrated database of that server."""
+    dsn = server.create_database("crashing")
+    await migrate(dsn)
+    return dsn
+
+
+@pytest.fixture
+async def store(database: str) -> AsyncIterator[Store]:
+    """A store whose claim is already a prepared statement."""
+    async with Database(database, name="first", pool_size=1) as connections:
+        store = Store(connections, locked_by="first", lease_s=LEASE_S)
+        for _ in range(PREPARED_AFTER):
+            await claim(store)
+        yield store
+
+
+@pytest.fixture
+def crash(database: str, connection: Connection) -> Crash:
+    """Runs `work` without background writes to the disk, crashes the server, and returns the statuses."""
+
+    async def crash(work: Callable[[Jobs], Awaitable[None]]) -> list[str]:
+        crashing = CrashingDatabase(database)
+        await crashing.hold_back()
+        await work(Jobs(connection))
+        await crashing.crash()
+        async with crashing.connect() as survivor:
+            return await Jobs(survivor).statuses()
+
+    return crash
+
+
+@pytest.mark.parametrize("short", [False, True])
+async def test_a_crash_loses_only_claims_without_an_entity_key(store: Store, crash: Crash, short: bool) -> None:  # noqa: FBT001 - a case
+    async def work(jobs: Jobs) -> None:
+        await jobs.add("e", destination="a")
+        await jobs.add(destination="b")
+        for name in ("a", "b"):
+            await (store.claim_few(name, width=1) if short else claim(store, name))
+        assert await jobs.statuses() == ["running", "running"]
+
+    assert await crash(work) == ["running", "pending"]
+
+
+async def test_a_job_with_an_entity_key_makes_its_claim_durable(store: Store, crash: Crash) -> None:
+    async def work(jobs: Jobs) -> None:
+        await jobs.add_many(3)
+        await jobs.add("e")
+        assert len(await claim(store)) == 4
+
+    assert await crash(work) == ["running"] * 4
+
+
+async def test_a_claim_that_starts_no_job_does_not_wait_for_the_disk(store: Store, crash: Crash) -> None:
+
+    async def work(jobs: Jobs) -> None:
+        await jobs.add("e")
+        await jobs.connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 hour'")
+        await jobs.add("e")
+        assert await claim(store) == []
+        assert await jobs.statuses() == ["pending", "blocked"]
+
+    assert await crash(work) == ["pending", "pending"]
+
+
+async def test_chained_starts_and_renewals_survive_a_crash(store: Store, crash: Crash) -> None:
+    async def work(jobs: Jobs) -> None:
+        head, _ = await jobs.add_many(2, "e")
+        free = await jobs.add(destination="b")
+        [running] = await claim(store)
+        assert running.id == head
+        await store.settle([done(running, chain=True)])
+        [other] = await claim(store, "b")
+        assert await store.renew([other.token]) == ({free}, set())
+
+    assert await crash(work) == ["done", "running", "running"]

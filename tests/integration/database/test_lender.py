@@ -1,0 +1,117 @@
+"""Which connection of the pool runs a statement."""
+
+import asyncio
+import contextlib
+
+import pytest
+from psycopg_pool import AsyncConnectionPool
+
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.lender import Lender
+from relay.database.connection.login import Connection, Login
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
+from tests.integration.database.jobs import Jobs
+
+SIZE = 4
+SESSIONS = "SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE application_name = 'lent')"
+TERMINATE = "SELECT count(pg_terminate_backend(pid, 10000)) FROM pg_stat_activity WHERE application_name = 'lent'"
+
+
+async def one_session(pool: Database) -> int:
+    """Runs a statement. Returns the process id of its session."""
+    [[(pid, _)]] = await pool.transact(("session", {}))
+    return int(pid)
+
+
+async def all_sessions(pool: Database) -> set[int]:
+    """Uses all connections at once. Returns the process ids of their sessions."""
+    async with contextlib.AsyncExitStack() as stack:
+        transactions = [await stack.enter_async_context(pool.transaction()) for _ in range(SIZE)]
+        return {pid for each in transactions for pid, _ in await each.fetch("session", {})}
+
+
+async def test_consecutive_statements_use_one_connection(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        await all_sessions(pool)
+        assert len({await one_session(pool) for _ in range(10)}) == 1
+
+
+async def test_a_busy_task_does_not_keep_the_only_connection(database: str) -> None:
+    turns: list[str] = []
+
+    async def work(name: str) -> None:
+        for _ in range(3):
+            await one_session(pool)
+            turns.append(name)
+
+    async with Database(database, name="lent", pool_size=1) as pool:
+        await asyncio.gather(work("a"), work("b"))
+    assert "".join(turns) == "ababab"
+
+
+async def test_idle_connections_count_as_available(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        await all_sessions(pool)
+        async with pool.transaction():
+            assert pool.pool()["pool_available"] == SIZE - 1
+
+
+async def test_after_all_sessions_have_ended_one_statement_fails(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        ended = await all_sessions(pool)
+        await jobs.value(TERMINATE)
+        with pytest.raises(UNAVAILABLE):
+            await one_session(pool)
+        assert not ended & await all_sessions(pool)
+
+
+async def test_old_connections_are_replaced_even_if_unused(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="lent", pool_size=SIZE, connection_max_age_s=1) as pool, asyncio.timeout(30):
+        old = await all_sessions(pool)
+        while old & set(await jobs.value(SESSIONS)):
+            await one_session(pool)
+        assert not old & await all_sessions(pool)
+
+
+async def test_a_lost_prepared_statement_names_the_setting(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A pooler in transaction mode loses it in this way, or by lending another session."""
+    monkeypatch.setitem(SQL, "forget", b"DEALLOCATE ALL")
+    async with Database(database, name="lent", pool_size=1) as pool:
+        first = await one_session(pool)
+        await pool.transact(("forget", {}))
+        with pytest.raises(UNAVAILABLE, match=r"set database\.prepared_statements to false"):
+            await one_session(pool)
+        assert await one_session(pool) != first
+
+
+async def test_a_transaction_that_a_proxy_began_is_committed(
+    database: str, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """pgpool-II leaves the connection in this state after some single statements."""
+    monkeypatch.setitem(SQL, "begin", b"BEGIN")
+    async with Database(database, name="proxied", pool_size=1) as pool:
+        await pool.transact(("begin", {}))
+        assert await jobs.value("SELECT query FROM pg_stat_activity WHERE application_name = 'proxied'") == "COMMIT"
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_cancelled_task_still_returns_its_connection(database: str, turns: int) -> None:
+    """The pool can be locked by a borrower that is just giving up."""
+    login = {"login": Login(database)}
+    async with AsyncConnectionPool(
+        kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=5
+    ) as pool:
+        lender = Lender(pool)
+        only = await lender.borrow()
+        waiter = asyncio.create_task(lender.borrow())
+        while not lender.stats()["requests_waiting"]:
+            await asyncio.sleep(0)
+        waiter.cancel()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        returning = asyncio.create_task(lender.give_back(only))
+        asyncio.get_running_loop().call_soon(returning.cancel)
+        await asyncio.wait([waiter, returning])
+        assert await lender.borrow() is only
+        await pool.putconn(only)

@@ -1,0 +1,319 @@
+"""No statement scans a whole table or costs more in a larger one, whatever the planner's statistics are."""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import get_args
+
+import psycopg
+import pytest
+
+from relay.database.statements import Parameters
+from relay.database.store import rows
+from relay.model.claim import Range
+from relay.model.delivery import Job, Settlement
+from tests.integration.database.backlog import fill, fill_unseen, freeze
+from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
+from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
+from tests.support.postgres import Postgres
+
+MANY, FEW = 30_000, 200
+UNSEEN = 20_000
+DESTINATIONS = ("plain", "lanes", "backoff", "hot", "flight", "expired", "dead")
+SCAN: Parameters = {
+    "replay_id": None, "destination": "plain", "topic": None, "entity_key": None, "refused": [], "left": None,
+    "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "width": 64,
+}  # fmt: skip
+MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
+LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
+modes = pytest.mark.parametrize("mode", get_args(Mode))
+knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
+
+
+@dataclass(frozen=True)
+class Case:
+    """One statement in one situation, with its parameters for a table of any size."""
+
+    statement: str
+    parameters: Callable[[Planner], Parameters]
+    # The allowed pages for the large table are 1.5 times those for a small table, plus this.
+    extra: int = 60
+
+
+# For a statement that writes 64 rows. The indexes of the large table have one more level, and earlier tests left dead
+# row versions. A scan would touch thousands of pages.
+WRITES = 640
+
+
+def claim(*asked: Range) -> Case:
+    """Returns a claim of 64 jobs."""
+    parameters = {**rows.claim_parameters(asked, narrow=False), **LEASE, "payload_bytes": 1 << 28}
+    return Case("claim", lambda _: parameters, WRITES)
+
+
+def in_flight(planner: Planner, destination: str) -> list[Job]:
+    """Returns the 64 running jobs of a destination."""
+    found = planner.fetch(
+        "SELECT id, destination, topic, entity_key, idempotency_key, attempts, claims, locked_by FROM outbox.job"
+        " WHERE status = 'running' AND destination = %s ORDER BY id",
+        destination,
+    )
+    return [
+        Job(id_, destination, topic, entity_key, key, "", b"", {}, attempts, claims, locked_by=locked_by)
+        for id_, destination, topic, entity_key, key, attempts, claims, locked_by in found
+    ]
+
+
+def settle(
+    destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *, keep_done: bool = True, name: str = "settle"
+) -> Case:
+    """Returns a settle of 64 jobs."""
+
+    def parameters(planner: Planner) -> Parameters:
+        batch = [outcomes[job.id % len(outcomes)](job) for job in in_flight(planner, destination)]
+        written = rows.outcome_parameters(batch, keep_done=keep_done)
+        return {**written, **rows.failure_parameters(batch), "replica": "first"}
+
+    return Case(name, parameters, WRITES)
+
+
+def settle_lanes(*, chain: bool) -> Case:
+    """Returns the second statement of a settle, for 64 lanes."""
+
+    def parameters(planner: Planner) -> Parameters:
+        touched = {(job.destination, str(job.entity_key)): chain for job in in_flight(planner, "flight")}
+        return {**rows.lane_parameters(touched), **LEASE}
+
+    return Case("settle_lanes", parameters, WRITES)
+
+
+def leases(planner: Planner) -> Parameters:
+    """Returns the parameters for 64 leases."""
+    jobs = in_flight(planner, "plain")
+    return {**rows.token_parameters([job.token for job in jobs]), "lease_s": LEASE_S}
+
+
+def expired(planner: Planner) -> Parameters:
+    """Returns the parameters for the 16 expired leases."""
+    found = planner.fetch("SELECT id, claims, locked_by FROM outbox.job WHERE destination = 'expired' ORDER BY id")
+    policy = rows.policy_parameters([webhook(name) for name in DESTINATIONS])
+    tokens = [(id_, claims, locked_by) for id_, claims, locked_by in found]
+    return {**rows.token_parameters(tokens), **policy, "lease_s": LEASE_S}
+
+
+def dead_letters(planner: Planner) -> Parameters:
+    """Returns the parameters for 16 dead jobs that block their lane."""
+    found = planner.fetch("SELECT id FROM outbox.job WHERE status = 'dead' AND holds_lane ORDER BY id LIMIT 16")
+    ids = [row[0] for row in found]
+    return {"ids": ids, "holding_ids": ids, "age_s": 0.0}
+
+
+def one_of_each(planner: Planner) -> Parameters:
+    """Returns the parameters for one job of each destination and status."""
+    found = planner.fetch("SELECT min(id) FROM outbox.job GROUP BY destination, status ORDER BY 1")
+    return {"ids": [row[0] for row in found], "cap": 10, "response_bytes": 100}
+
+
+def one_blocked(planner: Planner) -> Parameters:
+    """Returns the parameters for the last of very many blocked jobs in one lane."""
+    found = planner.fetch("SELECT max(id) FROM outbox.job WHERE destination = 'hot' AND status = 'blocked'")
+    return {"id": found[0][0] or 0}
+
+
+def discard_one(planner: Planner) -> Parameters:
+    """Returns the parameters for cancelling that job."""
+    cancel = {"verb": "cancel", "statuses": ["pending", "blocked", "unrouted", "dead"], "actor": "test", "why": None}
+    return {"ids": [one_blocked(planner)["id"]], "destinations": ["hot"], **cancel}
+
+
+def given(name: str, parameters: Parameters, *, extra: int = 60) -> Case:
+    """Returns a statement whose parameters do not depend on the table."""
+    return Case(name, lambda _: parameters, extra)
+
+
+CASES = {
+    "claim, no entity": claim(*ranges("plain")),
+    "claim, 64 lanes": claim(*ranges("lanes")),
+    "claim, one hot lane": claim(*ranges("hot")),
+    "claim, lanes in backoff": claim(*ranges("backoff")),
+    "claim, lanes behind dead jobs": claim(*ranges("dead")),
+    "claim, one slot": claim(*ranges("plain", free=1, width=1)),
+    "claim, nothing due": claim(*ranges("flight")),
+    "claim, every destination": claim(*(r for name in DESTINATIONS for r in ranges(name, free=10, width=10))),
+    "claim_few": given("claim_few", {"destination": "plain", "width": 4, **LEASE}, extra=160),
+    "claim_few, lanes": given("claim_few", {"destination": "lanes", "width": 4, **LEASE}, extra=160),
+    "claim_few, one hot lane": given("claim_few", {"destination": "hot", "width": 4, **LEASE}, extra=160),
+    "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
+    "first_due": given("first_due", {}),
+    "settle, no entity": settle("plain", (done, retry)),
+    "settle_done": settle("plain", (done,), name="settle_done"),
+    "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
+    "settle_lanes, chained": settle_lanes(chain=True),
+    "settle_lanes, queued": settle_lanes(chain=False),
+    "settle_lanes, one hot lane": given("settle_lanes", {**rows.lane_parameters({("hot", "hot"): True}), **LEASE}),
+    "renew": Case("renew", leases, WRITES),
+    # In a small table the 64 rows are on few pages of the primary key.
+    "lost_leases": Case("lost_leases", leases, extra=256),
+    "expired_leases": given("expired_leases", {"destinations": list(DESTINATIONS), "limit": 200}),
+    "reclaim": Case("reclaim", expired, WRITES),
+    "stranded": given("stranded", {"after_destination": "flight", "after_entity_key": "", "limit": 64}),
+    "blocking_dead": given("blocking_dead", {"destinations": ["dead"], "limit": 10}),
+    "blocking_dead, none": given("blocking_dead", {"destinations": ["skipped"], "limit": 10}),
+    "unblock_lanes": Case("unblock_lanes", dead_letters, WRITES),
+    "settle, delivered ones deleted": settle("plain", (done, retry), keep_done=False),
+    "blocked_events": given(
+        "blocked_events",
+        {"destinations": ["dead"], "blocked_after_s": [0.0], "after_destination": "", "after_id": 0, "limit": 10},
+    ),
+    "dead_events": Case("dead_events", lambda planner: {**dead_letters(planner), "required": True}),
+    "retain_jobs": given("retain_jobs", {"age_s": 86_400.0, "limit": 10, "after": None}),
+    "replay_scan": given("replay_scan", SCAN),
+    "replay_scan, added": given("replay_scan", {**SCAN, "replay_id": 1}),
+    "oldest_done": given("oldest_done", {}),
+    "replay_next": given("replay_next", {"after": 0, "cap": 64}),
+    "replay_due": given("replay_due", {"id": 1, "width": 64, "ahead_s": 0.0, "hold_s": 60.0, "rate_per_s": 100.0}),
+    "replay_release": Case("replay_release", dead_letters),
+    "replay_close": given(
+        "replay_close",
+        {"id": 1, "after_due": True, "after_entity_key": "", "after_id": 0, "width": 64, "stopping": False},
+    ),
+    "replay_restore": given("replay_restore", {"replay_id": 1, "entity_keys": ["e1"], "ids": [1]}),
+    "retain_own": given(
+        "retain_own", {"destinations": ["plain"], "age_s": 86_400.0, "limit": 10, "after": None}, extra=40
+    ),
+    "retain_attempts": given("retain_attempts", {"age_s": 86_400.0, "limit": 10, "after": None}),
+    "old_dead": given("old_dead", {"age_s": 0.0, "limit": 10}),
+    "retain_dead": Case("retain_dead", dead_letters, WRITES),
+    # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
+    "status": given("status", {"cap": 10, "running": True}, extra=2_000),
+    "lanes": given(
+        "lanes", {"destinations": list(DESTINATIONS), "walk": 16, "show": 10, "cap": 10, "retired": True}, extra=100
+    ),
+    "unrouted": given("unrouted", {"cap": 10}),
+    "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
+    "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
+    # Without statistics, it may look up the subscribers for each of the 64 jobs.
+    "merge_missing": given("merge_missing", MERGE, extra=256),
+    "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
+    "merge_move": given("merge_move", {**MERGE, "before": 2**62}),
+    "merge_undo": given("merge_undo", MERGE),
+    "sequences": given("sequences", {}),
+    "show": Case("show", one_of_each),
+    "body": Case("body", one_of_each),
+    "attempts": Case("attempts", one_of_each),
+    "payload_matches": Case("payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1"}),
+    "erase_attempts": Case("erase_attempts", one_of_each),
+    "lane_of": Case("lane_of", one_blocked),
+    "discard": Case("discard", discard_one),
+    "find": given("find", {"key": "nobody has it", "cap": 10, "most": 10}),
+    "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
+    "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
+    "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
+    "sample": given("sample", {}),
+    "sampled lanes": given(
+        "lanes", {"destinations": list(DESTINATIONS), "walk": 16, "show": None, "cap": 2, "retired": False}, extra=100
+    ),
+}
+every_case = pytest.mark.parametrize("name", CASES)
+
+
+@pytest.fixture(scope="session")
+def small(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """A session on a table of a few thousand jobs."""
+    dsn = postgres.create_database("small", template=template)
+    fill(dsn, FEW)
+    with closing(Planner(dsn)) as planner:
+        yield planner
+
+
+@pytest.fixture(scope="session")
+def large(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """A session on a table of 300,000 pending jobs and 120,000 others."""
+    dsn = postgres.create_database("large", template=template)
+    fill(dsn, MANY)
+    with closing(Planner(dsn)) as planner:
+        yield planner
+
+
+@pytest.fixture(scope="session")
+def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """A session that made its plans while the table was empty, like a relay that starts before its producers."""
+    dsn = postgres.create_database("surprised", template=template)
+    with closing(Planner(dsn)) as planner, psycopg.connect(dsn, autocommit=True) as producer:
+        freeze(producer)
+        for case in CASES.values():
+            with planner.knowing("analysed"):
+                planner.explain(case.statement, case.parameters(planner), "generic")
+        fill_unseen(producer, UNSEEN)
+        yield planner
+
+
+def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> int:
+    """Returns the pages that a second execution touches."""
+    parameters = case.parameters(planner)
+    for _ in range(2):
+        with planner.knowing(statistics):
+            touched = buffers(planner.explain(case.statement, parameters, mode, analyze=True))
+    return touched
+
+
+def named_indexes(name: str) -> set[str]:
+    """Returns the indexes that the header of a statement names."""
+    header = re.search(r"^-- index(.*\n(?:--  .*\n)*)", statement(name).decode(), re.MULTILINE)
+    assert header, f"{name}.sql does not say which indexes it uses"
+    return set(re.findall(r"\w+_\w+", header[1]))
+
+
+@every_case
+@modes
+@knowledge
+def test_no_statement_scans_a_whole_table(large: Planner, name: str, mode: Mode, statistics: Statistics) -> None:
+    case = CASES[name]
+    with large.knowing(statistics):
+        plan = large.explain(case.statement, case.parameters(large), mode)
+    assert not scanned(plan) & {"job", "attempt", "operation"}
+
+
+@every_case
+@modes
+@knowledge
+def test_a_statement_uses_only_the_indexes_in_its_header(
+    large: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    case = CASES[name]
+    with large.knowing(statistics):
+        plan = large.explain(case.statement, case.parameters(large), mode)
+    used = {index for index in indexes(plan) if index.startswith(("job_", "attempt_", "operation_"))}
+    assert used <= named_indexes(case.statement)
+
+
+@every_case
+@modes
+@knowledge
+def test_a_million_waiting_jobs_do_not_add_to_a_statements_cost(
+    small: Planner, large: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    case = CASES[name]
+    ordinary = cost(small, case, mode, "analysed")
+    assert cost(large, case, mode, statistics) <= 1.5 * ordinary + case.extra
+
+
+@every_case
+def test_a_plan_made_for_an_empty_table_suits_a_full_one(small: Planner, surprised: Planner, name: str) -> None:
+    case = CASES[name]
+    ordinary = cost(small, case, "generic", "analysed")
+    assert cost(surprised, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
+
+
+@pytest.mark.parametrize("mode", get_args(Mode))
+def test_a_claim_of_64_touches_few_pages_a_job(large: Planner, mode: Mode) -> None:
+    assert cost(large, CASES["claim, no entity"], mode, "analysed") <= 64 * 20
+    assert cost(large, CASES["claim, 64 lanes"], mode, "analysed") <= 64 * 40
+
+
+def test_the_longest_wait_reads_few_pages(large: Planner) -> None:
+    for _ in range(2):  # the first one plans the function, which reads the catalog
+        [[[explained]]] = large.fetch("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT outbox.longest_wait_s()")
+    assert buffers(explained["Plan"]) <= 2 * cost(large, CASES["first_due"], "generic", "analysed") + 20

@@ -1,0 +1,227 @@
+"""A replay sends delivered jobs again, in the order of each entity, and a stopped one leaves no trace."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.errors import RelayError
+from relay.maintenance.replay import Replayer
+from relay.model.delivery import Job
+from relay.operator.bulk import Selection
+from relay.operator.dead_letters import DeadLetters
+from relay.operator.replays import Replay, Replays
+from relay.rules.times import instant
+from tests.conftest import Connection
+from tests.integration.database.gate import Gate
+from tests.integration.database.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
+
+
+class Replaying:
+    """Starts and advances replays of the destination `a`."""
+
+    def __init__(self, database: Database) -> None:
+        self.database = database
+        self.replays = Replays(database, actor="ada", configured=["a"])
+        self.replayer = Replayer(database)
+
+    async def start(self, *, rate_per_s: float = 1e6, **filters: Any) -> Replay:
+        """Starts a replay and makes its jobs due, as far as open transactions allow."""
+        selection = Selection(destination="a", **filters)
+        plan = await self.replays.plan(selection)
+        replay = await self.replays.start(plan, selection, rate_per_s=rate_per_s, why="lost")
+        for _ in range(2):
+            await self.replayer.step()
+        return replay
+
+
+@pytest.fixture
+async def replaying(open_database: Callable[..., Awaitable[Database]]) -> Replaying:
+    """Replays by a replica of their own."""
+    return Replaying(await open_database("replaying"))
+
+
+@pytest.fixture
+async def gate(connection: Connection) -> AsyncIterator[Gate]:
+    """A gate that is removed after the test."""
+    gate = Gate(connection)
+    yield gate
+    await gate.remove()
+
+
+async def deliver(store: Store) -> list[Job]:
+    """Delivers every due job, and those that follow them; returns all in the order of delivery."""
+    delivered: list[Job] = []
+    while claimed := await claim(store):
+        delivered += claimed
+        await store.settle([done(job) for job in claimed])
+    return delivered
+
+
+async def test_a_replay_sends_the_same_jobs_in_order_and_marked(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    first = [await jobs.add(key) for key in ("e", "f", "e", None)]
+    before = await deliver(store)
+    waiting = await jobs.add("e")
+    replay = await replaying.start()
+    again = await deliver(store)
+    assert sorted(job.id for job in again) == [*first, waiting]
+    assert [job.id for job in again if job.entity_key == "e"] == [first[0], first[2], waiting]
+    sent = {job.id: (job.idempotency_key, job.body, job.redrive, job.attempts) for job in again if job.id != waiting}
+    assert sent == {job.id: (job.idempotency_key, job.body, True, 1) for job in before}
+    await replaying.replayer.step()
+    ended = await replaying.replays.show(replay.id)
+    assert (ended.state, ended.jobs, ended.delivered, ended.dead) == ("done", 4, 4, 0)
+
+
+async def test_no_job_passes_between_replayed_ones_whatever_began_before(
+    store: Store, other: Store, jobs: Jobs, replaying: Replaying, gate: Gate
+) -> None:
+    """A claim that began before the replay does not see its jobs, and starts the entity's next job."""
+    replayed = await jobs.add_many(2, "e")
+    await deliver(store)
+    next_ = await jobs.add_many(2, "e")
+    await gate.close("running")
+    older = asyncio.create_task(claim(other))
+    await gate.stopped("second")
+    await replaying.start()
+    assert await jobs.statuses(*replayed) == ["pending", "pending"]
+    # The first job could otherwise be delivered now, and the paused claim would start another one before the second.
+    assert await claim_ids(store) == []
+    await gate.open()
+    [passed] = await older
+    await replaying.replayer.step()
+    await store.settle([done(passed)])
+    assert [passed.id, *(job.id for job in await deliver(store))] == [next_[0], *replayed, next_[1]]
+    assert await jobs.stranded() == []
+
+
+async def test_a_replica_that_dies_leaves_nothing_that_another_does_not_finish(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    """The first steps of a replay are of a replica that dies before it releases the first job of the entity."""
+    added = await jobs.add_many(3, "e")
+    await deliver(store)
+    plan = await replaying.replays.plan(Selection(destination="a"))
+    replay = await replaying.replays.start(plan, Selection(destination="a"), rate_per_s=1e6, why=None)
+    died = Replayer(replaying.database)
+    while await jobs.count("pending") == 0:
+        await died._advance(0)
+    assert await claim_ids(store) == []
+    await replaying.replayer.step()
+    assert [job.id for job in await deliver(store)] == added
+    await replaying.replayer.step()
+    assert (await replaying.replays.show(replay.id)).state == "done"
+
+
+async def test_a_stopped_replay_restores_what_it_has_not_sent(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    delivered = [*await jobs.add_many(3, "e"), await jobs.add(priority=0)]
+    await deliver(store)
+    await jobs.connection.execute("UPDATE outbox.job SET locked_by = '204'")
+    next_ = await jobs.add("e")
+    before = [await jobs.row(job_id) for job_id in delivered]
+    replay = await replaying.start()
+    sent = {job.id: job for job in await claim(store)}
+    assert sent.keys() == {delivered[0], delivered[3]}
+    await replaying.replays.stop(replay.id, why="enough")
+    await replaying.replayer.step()
+    assert [await jobs.row(job_id) for job_id in delivered[1:3]] == before[1:3]
+    await store.settle([done(sent[delivered[0]]), retry(sent[delivered[3]])])
+    assert [job.id for job in await deliver(store)] == [next_]
+    for _ in range(2):
+        await replaying.replayer.step()
+    assert await jobs.row(delivered[3]) == {**before[3], "claims": 2}
+    ended = await replaying.replays.show(replay.id)
+    assert (ended.state, ended.jobs, ended.delivered) == ("stopped", 4, 1)
+    assert await jobs.stranded() == []
+
+
+async def test_a_stopped_replay_undoes_no_redrive(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    """Neither of a job that the replay has sent, nor of one whose turn had not come."""
+    sent, unsent, _ = await jobs.add_many(3)
+    await deliver(store)
+    replay = await replaying.start(rate_per_s=1)
+    assert [job.id for job in await deliver(store)] == [sent]
+    await DeadLetters(replaying.database, actor="ada").redrive(Selection(ids=(sent, unsent)))
+    await replaying.replayer.step()
+    await replaying.replays.stop(replay.id, why=None)
+    for _ in range(2):
+        await replaying.replayer.step()
+    assert await jobs.statuses() == ["pending", "pending", "done"]
+
+
+async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    await jobs.add_many(3, "e")
+    await jobs.add("f")
+    await deliver(store)
+    await replaying.start(rate_per_s=1)
+    assert await jobs.statuses() == ["pending"] * 3 + ["done"]
+    due = [(await jobs.row(job_id))["scheduled_at"] for job_id in (1, 2, 3)]
+    assert [(at - due[0]).total_seconds() for at in due] == [0, 1, 2]
+
+
+async def test_an_entity_with_too_many_jobs_is_refused_by_name(
+    store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.replays.MOST_OF_ONE_ENTITY", 2)
+    await jobs.add_many(3, "large")
+    small = await jobs.add_many(2, "small")
+    await deliver(store)
+    plan = await replaying.replays.plan(Selection(destination="a"))
+    assert (plan.jobs, plan.refused) == (2, {"large": 3})
+    assert "refused: entity large has 3 jobs in this range, more than 2" in plan.remarks
+    await replaying.start()
+    assert [job.id for job in await deliver(store)] == small
+
+
+async def test_retention_keeps_what_a_replay_may_still_send(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    for key in ("e", "f"):
+        await jobs.add(key)
+        await deliver(store)
+    replay = await replaying.start(entity_key="f")
+    assert (await store.retain_jobs(0.0, limit=10)).rows == 1
+    await replaying.replays.stop(replay.id, why=None)
+    for _ in range(2):
+        await replaying.replayer.step()
+    assert (await store.retain_jobs(0.0, limit=10)).rows == 1
+
+
+async def test_a_replayed_job_that_dies_with_its_replica_blocks_nothing(
+    replica: Callable[..., Awaitable[Store]], store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    replayed = await jobs.add("e")
+    await deliver(store)
+    next_ = await jobs.add("e")
+    await replaying.start()
+    lost = await replica("lost", lease_s=0)
+    assert await claim_ids(lost) == [replayed]
+    [reclaimed] = await reclaim(store, webhook(max_attempts=0))
+    assert reclaimed.status == "dead"
+    assert await claim_ids(store) == [next_]
+
+
+async def test_what_cannot_be_replayed_is_refused_in_a_sentence(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    replays = replaying.replays
+
+    async def refusal(attempt: Awaitable[object]) -> str:
+        with pytest.raises(RelayError) as refused:
+            await attempt
+        return str(refused.value)
+
+    assert await refusal(replays.plan(Selection(destination="b"))) == "there is no destination b; there are a"
+    nothing = "no delivered job of a matches; no delivered job is kept; see retention.done_s"
+    assert await refusal(replays.plan(Selection(destination="a"))) == nothing
+    await jobs.add("e")
+    await deliver(store)
+    assert "no delivered job of a matches" in await refusal(replays.plan(Selection(destination="a", topic="x.*")))
+    plan = await replays.plan(Selection(destination="a", since=timedelta(days=9)))
+    assert plan.remarks == [f"no job is kept that was delivered before {instant(plan.kept_since)}"]
+    replay = await replaying.start()
+    overlap = "another replay or a backfill of a runs; wait for it, or see relay replay list"
+    assert await refusal(replays.start(plan, Selection(destination="a"), rate_per_s=1, why=None)) == overlap
+    assert await refusal(replays.stop(replay.id + 1, why=None)) == f"there is no replay {replay.id + 1}"
+    await jobs.connection.execute("INSERT INTO outbox.destination (name, retired_at) VALUES ('a', now())")
+    assert await refusal(replays.plan(Selection(destination="a"))) == "a is retired: no replica sends to it"

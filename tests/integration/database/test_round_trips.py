@@ -1,0 +1,67 @@
+"""How many round trips a transaction of the relay takes."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from tests.conftest import POOLER
+from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
+from tests.stress.faults.proxy import Proxy
+
+
+@pytest.fixture
+async def proxy(pooled: str) -> AsyncIterator[Proxy]:
+    """A proxy to the database that counts round trips."""
+    async with Proxy(int(str(conninfo_to_dict(pooled)["port"]))) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+async def store(proxy: Proxy, pooled: str, _roles: None) -> AsyncIterator[Store]:
+    """A store that connects through the proxy, with one connection."""
+    dsn = make_conninfo(pooled, user="relay_plain", host="127.0.0.1", port=proxy.port)
+    async with Database(dsn, name="far", pool_size=1, prepared_statements=not POOLER) as database:
+        yield Store(database, locked_by="far", lease_s=LEASE_S)
+
+
+async def counted(proxy: Proxy, work: Callable[[], Awaitable[object]]) -> int:
+    """Returns the round trips of the second run. The first one opens the connection."""
+    await work()
+    before = proxy.round_trips
+    await work()
+    return proxy.round_trips - before
+
+
+async def test_a_claim_is_one_round_trip(proxy: Proxy, store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(20)
+    assert await counted(proxy, lambda: claim(store, free=1)) == 1
+
+
+async def test_a_settle_with_a_chained_start_is_one_round_trip(proxy: Proxy, store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(20, "lane")
+    running = await claim(store)
+
+    async def work() -> None:
+        settled = await store.settle([done(running.pop(), chain=True)])
+        running.extend(settled.started)
+
+    assert await counted(proxy, work) == 1
+
+
+async def test_a_conflict_costs_one_more_round_trip_for_the_rollback(proxy: Proxy, store: Store, jobs: Jobs) -> None:
+    job_id = await jobs.add("lane")
+    [job] = await claim(store)
+
+    async def work() -> None:
+        with pytest.raises(CONFLICTS):
+            await store.settle([done(job)], patient=False)
+
+    async with jobs.connection.transaction():
+        await jobs.change(job_id, "topic = 'held'")
+        assert await counted(proxy, work) == 2
+    await store.settle([done(job)])
+    assert await jobs.statuses() == ["done"]

@@ -1,0 +1,128 @@
+"""The settings of the relay's transactions, whatever the defaults of its role are."""
+
+import contextlib
+from collections.abc import AsyncIterator
+
+import pytest
+
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.store.jobs import Store
+from relay.model.delivery import Job
+from tests.conftest import Connection
+from tests.integration.database.conftest import ROLES
+from tests.integration.database.jobs import Jobs, claim, done
+
+pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
+
+# Records the settings of each transaction that updates a job.
+NOTE = """
+CREATE TABLE public.setting (name text, value text);
+CREATE FUNCTION public.note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    INSERT INTO public.setting SELECT s.name, pg_catalog.current_setting(s.name) FROM pg_catalog.pg_settings s;
+    RETURN NEW;
+END $$;
+CREATE TRIGGER note BEFORE UPDATE ON outbox.job FOR EACH ROW EXECUTE FUNCTION public.note();
+"""
+
+
+@pytest.fixture
+async def noted(connection: Connection) -> AsyncIterator[Jobs]:
+    """Jobs whose updates record the settings of their transaction."""
+    await connection.execute(NOTE.encode())
+    yield Jobs(connection)
+    await connection.execute("DROP TRIGGER note ON outbox.job")
+    await connection.execute("DROP FUNCTION public.note; DROP TABLE public.setting")
+
+
+async def settings(jobs: Jobs, *names: str) -> list[str | None]:
+    """Returns the recorded values of these settings."""
+    found = [await jobs.value("SELECT DISTINCT value FROM public.setting WHERE name = %s", name) for name in names]
+    await jobs.connection.execute("TRUNCATE public.setting")
+    return found
+
+
+async def test_a_claim_is_read_committed_and_may_write(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    assert await settings(noted, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
+
+
+async def test_a_settle_is_read_committed_and_may_write(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    [job] = await claim(store)
+    await settings(noted)
+    await store.settle([done(job)])
+    assert await settings(noted, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
+
+
+async def test_a_claim_waits_at_most_100_ms_for_a_lock(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    assert await settings(noted, "lock_timeout") == ["100ms"]
+
+
+async def test_a_settle_waits_up_to_500_ms_for_a_lock(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    [job] = await claim(store)
+    await settings(noted)
+    await store.settle([done(job)])
+    assert await settings(noted, "lock_timeout") == ["500ms"]
+
+
+async def test_a_transaction_has_a_statement_timeout(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    names = "statement_timeout", "idle_in_transaction_session_timeout"
+    assert await settings(noted, *names) == ["30s", "30s"]
+
+
+async def test_a_transaction_has_a_transaction_timeout(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    has_it = noted.connection.info.server_version >= 170_000
+    assert await settings(noted, "transaction_timeout") == ["32s" if has_it else None]
+
+
+async def test_jit_is_off(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    assert await settings(noted, "jit") == ["off"]
+
+
+async def test_plans_may_use_index_scans_only(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    names = "enable_indexscan", "enable_nestloop", "enable_seqscan", "enable_bitmapscan"
+    assert await settings(noted, *names) == ["on", "on", "off", "off"]
+
+
+async def test_nulls_in_arrays_and_errors_mean_the_same_for_every_role(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    assert await settings(noted, "array_nulls", "exit_on_error") == ["on", "off"]
+
+
+async def test_the_search_path_is_pg_catalog(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await claim(store)
+    assert await settings(noted, "search_path") == ["pg_catalog"]
+
+
+async def test_a_new_connection_has_the_settings_too(store: Store, noted: Jobs) -> None:
+    await noted.add()
+    await noted.value("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename LIKE 'relay_%'")
+    running: list[Job] = []
+    while not running:
+        with contextlib.suppress(*UNAVAILABLE):
+            running = await claim(store)
+    assert await settings(noted, "transaction_isolation", "jit") == ["read committed", "off"]
+
+
+async def test_a_settle_is_durable_and_a_claim_starts_asynchronous(store: Store, noted: Jobs) -> None:
+    """A claim becomes durable if it starts a job with an entity key; see test_forgotten.py."""
+    await noted.add()
+    [job] = await claim(store)
+    assert await settings(noted, "synchronous_commit") == ["off"]
+    await store.settle([done(job)])
+    assert await settings(noted, "synchronous_commit") == ["on"]

@@ -1,0 +1,1 @@
+from tests.integration.pipeline.conftest import connections, other_store, store  # noqa: F401

@@ -1,0 +1,269 @@
+"""Any replica reclaims expired leases and unblocks lanes, and logs it."""
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Callable, Sequence
+from unittest.mock import AsyncMock
+
+import psycopg
+import pytest
+
+from relay.config.sections import RetentionSection
+from relay.database.store.jobs import Store
+from relay.maintenance import sweep as sweep_module
+from relay.maintenance.sweep import Sweeper
+from relay.model.claim import Reclaimed, Settled
+from relay.model.delivery import Job
+from relay.pipeline.settle import Settler
+from relay.runtime.loop import Loop
+from tests.conftest import Connection
+from tests.integration.database.jobs import Jobs, claim, dead, done, settled_ids, webhook
+from tests.system.order.lane import EXPIRED
+
+ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
+SWEEP_S = 10.0
+
+
+class Harness:
+    """A sweeper for destinations that skip dead jobs and allow one attempt, and what it has done."""
+
+    def __init__(self, store: Store, *names: str, batch: int = 100) -> None:
+        self.woken: list[str] = []
+        self.reclaimed: list[int] = []
+        self.when_reclaimed: Callable[[], None] = lambda: None
+        self.sweeper = Sweeper(
+            store,
+            [webhook(name, on_dead="skip", max_attempts=1) for name in names],
+            RetentionSection(sweep_s=SWEEP_S, batch=batch),
+            wake=self.woken.append,
+            on_reclaimed=self._on_reclaimed,
+            rng=random.Random(1),
+        )
+
+    def _on_reclaimed(self, reclaimed: Sequence[Reclaimed]) -> None:
+        self.reclaimed += [job.id for job in reclaimed]
+        if reclaimed:
+            self.when_reclaimed()
+
+
+@pytest.fixture(autouse=True)
+def _log_everything(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
+
+
+@pytest.fixture
+def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first step that finds an expired lease reclaims its job."""
+    monkeypatch.setattr(sweep_module, "_EXPIRED_FOR_S", 0.0)
+
+
+@pytest.fixture
+def at_the_second_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The second step that finds an expired lease reclaims its job, however soon it follows."""
+    monkeypatch.setattr(sweep_module, "_EXPIRED_FOR_S", 1e-9)
+
+
+@pytest.fixture
+def jobs(connection: Connection) -> Jobs:
+    """Inserts jobs and reads them."""
+    return Jobs(connection)
+
+
+def logged(caplog: pytest.LogCaptureFixture) -> list[tuple[str, int]]:
+    """The logged events, each with its level."""
+    return [(record.getMessage(), record.levelno) for record in caplog.records]
+
+
+@pytest.mark.usefixtures("at_once")
+async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
+    store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
+) -> None:
+    [id_] = [job.id for job in await expired(store, jobs, "a")]
+    harness = Harness(store, "a", "b")
+    assert 0.8 * SWEEP_S <= await harness.sweeper.reclaim() <= 1.2 * SWEEP_S
+    assert (harness.reclaimed, harness.woken) == ([id_], ["a"])
+    assert logged(caplog) == [("job_reclaimed", logging.WARNING)]
+
+
+async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(store: Store, jobs: Jobs) -> None:
+    [job] = await expired(store, jobs, "a")
+    harness = Harness(store, "a")
+    began_s = time.monotonic()
+    assert await harness.sweeper.reclaim() <= 2.0
+    assert harness.reclaimed == []
+    loop = Loop("reclaim", harness.sweeper.reclaim, random.Random(1))
+    harness.when_reclaimed = loop.stop
+    await loop.run()
+    assert harness.reclaimed == [job.id]
+    # Earlier than the next regular sweep, after 10 s.
+    assert 2.0 <= time.monotonic() - began_s < 0.8 * SWEEP_S
+
+
+@pytest.mark.usefixtures("at_the_second_step")
+async def test_an_expired_lease_does_not_count_while_its_row_is_locked(store: Store, jobs: Jobs, database: str) -> None:
+    [job] = await expired(store, jobs, "a")
+    harness = Harness(store, "a")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute(ROW_LOCK, [job.id])
+        await harness.sweeper.reclaim()
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed == []
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed == [job.id]
+
+
+@pytest.mark.usefixtures("at_the_second_step")
+async def test_a_renewal_restarts_the_wait_for_a_reclaim(store: Store, jobs: Jobs) -> None:
+    [job] = await expired(store, jobs, "a")
+    harness = Harness(store, "a")
+    await harness.sweeper.reclaim()
+    await store.renew([job.token])
+    await harness.sweeper.reclaim()
+    await jobs.change(job.id, EXPIRED)
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed == []
+
+
+@pytest.mark.usefixtures("at_the_second_step")
+async def test_after_an_outage_a_reclaim_waits_longer(
+    store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The job's replica may have the outcome, and be waiting for its next try to write it."""
+    [job] = await expired(store, jobs, "a")
+    harness = Harness(store, "a")
+    monkeypatch.setattr(sweep_module, "_AFTER_OUTAGE_S", 0.3)
+    with monkeypatch.context() as outage:
+        outage.setattr(store, "expired_leases", AsyncMock(side_effect=psycopg.OperationalError))
+        with pytest.raises(psycopg.OperationalError):
+            await harness.sweeper.reclaim()
+    await harness.sweeper.reclaim()
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed == []
+    await asyncio.sleep(0.3)
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed == [job.id]
+
+
+async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, jobs: Jobs, database: str) -> None:
+    """The job was delivered, but its row stays locked until its lease has expired."""
+    [job] = await expired(store, jobs, "a")
+    written: asyncio.Queue[Settled] = asyncio.Queue()
+    settler = Settler(store, on_settled=lambda _, settled, __: written.put_nowait(settled))
+    harness = Harness(store, "a")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute(ROW_LOCK, [job.id])
+        settler.put(done(job))
+        retry_s = await settler.step()
+        await harness.sweeper.reclaim()
+    # The worst moment for a sweep: the row is unlocked, but the settler's next try is not due yet.
+    assert retry_s > 0
+    await harness.sweeper.reclaim()
+    settling = asyncio.create_task(Loop("settle", settler.step, random.Random(1)).run())
+    assert settled_ids(await written.get()) == {job.id}
+    settling.cancel()
+    assert (harness.reclaimed, await jobs.statuses(job.id)) == ([], ["done"])
+
+
+@pytest.mark.usefixtures("at_once")
+async def test_one_step_reclaims_many_jobs(store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sweep_module, "_RECLAIMED_AT_ONCE", 2)
+    ids = [job.id for job in await expired(store, jobs, "a", lanes=5)]
+    harness = Harness(store, "a")
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed == ids
+
+
+async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
+    store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
+) -> None:
+    await jobs.add_many(2, "e", status="blocked")
+    harness = Harness(store, "a")
+    assert await harness.sweeper.repair_stranded() >= 0.8 * 6 * SWEEP_S
+    assert await jobs.statuses() == ["pending", "blocked"]
+    assert (logged(caplog), harness.woken, harness.sweeper.repaired) == ([("lane_healed", logging.ERROR)], ["a"], 1)
+    await harness.sweeper.repair_stranded()
+    assert len(caplog.records) == 1
+
+
+async def test_another_batch_of_blocked_lanes_follows_soon(
+    store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
+) -> None:
+    await blocked_by_dead(store, jobs, 3)
+    harness = Harness(store, "a", batch=2)
+    pauses_s = [await harness.sweeper.repair_stranded() for _ in range(3)]
+    assert [pause_s < 2.0 for pause_s in pauses_s] == [True, True, False]
+    assert logged(caplog) == [("standing_lanes_released", logging.INFO)] * 2
+
+
+async def test_a_locked_dead_job_keeps_no_other_lane_blocked(store: Store, jobs: Jobs, database: str) -> None:
+    locked, *_ = await blocked_by_dead(store, jobs, 3)
+    harness = Harness(store, "a")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute(ROW_LOCK, [locked])
+        await harness.sweeper.repair_stranded()
+        assert await jobs.statuses() == ["dead", "blocked", *["dead", "pending"] * 2]
+    await harness.sweeper.repair_stranded()
+    assert await jobs.statuses() == ["dead", "pending"] * 3
+
+
+async def test_a_locked_holder_keeps_no_other_lane_blocked(store: Store, jobs: Jobs, database: str) -> None:
+    late = await jobs.skip_id()
+    locked, *_ = await blocked_by_dead(store, jobs, 5)
+    await jobs.add("e0", id=late)
+    await jobs.add_many(2, "stranded", status="blocked")
+    harness = Harness(store, "a")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute(ROW_LOCK, [late])
+        await harness.sweeper.repair_stranded()
+        assert await jobs.statuses() == ["pending", "dead", "blocked", *["dead", "pending"] * 4, "pending", "blocked"]
+    assert harness.woken == ["a"]
+    await harness.sweeper.repair_stranded()
+    assert (await jobs.row(locked))["holds_lane"] is False
+
+
+async def test_a_locked_stranded_job_keeps_no_other_lane_stranded(store: Store, jobs: Jobs, database: str) -> None:
+    locked, *_ = [(await jobs.add_many(2, f"e{lane}", status="blocked"))[0] for lane in range(5)]
+    harness = Harness(store, "a")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute(ROW_LOCK, [locked])
+        await harness.sweeper.repair_stranded()
+        assert await jobs.statuses() == ["blocked", "blocked", *["pending", "blocked"] * 4]
+    assert harness.sweeper.repaired == 4
+
+
+@pytest.mark.usefixtures("at_once")
+async def test_a_locked_next_job_delays_no_other_reclaim(store: Store, jobs: Jobs, database: str) -> None:
+    running = await expired(store, jobs, "a", lanes=5)
+    locked = await jobs.add(running[0].entity_key, status="blocked")
+    [elsewhere] = await expired(store, jobs, "b")
+    # More than `max_attempts`: the jobs become dead, and their lanes advance.
+    await jobs.connection.execute("UPDATE outbox.job SET attempts = 2, claims = 2 WHERE status = 'running'")
+    harness = Harness(store, "a", "b")
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute(ROW_LOCK, [locked])
+        await harness.sweeper.reclaim()
+        assert sorted(harness.reclaimed) == [job.id for job in (*running[1:], elsewhere)]
+    await harness.sweeper.reclaim()
+    assert harness.reclaimed[-1] == running[0].id
+    assert await jobs.statuses(running[0].id, locked) == ["dead", "pending"]
+
+
+async def expired(store: Store, jobs: Jobs, destination: str, *, lanes: int = 1) -> list[Job]:
+    """One running job in each of this many lanes, all with expired leases."""
+    for lane in range(lanes):
+        await jobs.add(f"e{lane}", destination)
+    running = await claim(store, destination)
+    for job in running:
+        await jobs.change(job.id, EXPIRED)
+    return running
+
+
+async def blocked_by_dead(store: Store, jobs: Jobs, lanes: int) -> list[int]:
+    """Adds lanes of two jobs, blocked by the first one, which is dead. Returns the ids of the dead jobs."""
+    for lane in range(lanes):
+        await jobs.add_many(2, f"e{lane}")
+    first = await claim(store)
+    await store.settle([dead(job, blocks=True) for job in first])
+    return [job.id for job in first]

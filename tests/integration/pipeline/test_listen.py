@@ -1,0 +1,105 @@
+"""The listener reports each NOTIFY, and when it may have missed one."""
+
+import asyncio
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+import psycopg
+import pytest
+
+from relay.pipeline.listen import Listener
+from tests.conftest import POOLER, Connection
+from tests.support.postgres import Postgres
+
+pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
+
+
+@dataclass
+class Reports:
+    """What the listener has reported."""
+
+    notifies: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
+    gaps: asyncio.Queue[None] = field(default_factory=asyncio.Queue)
+
+
+@pytest.fixture
+async def reports() -> Reports:
+    """No report yet."""
+    return Reports()
+
+
+def new_listener(dsn: str, reports: Reports, connection_max_age_s: float = 3_600.0) -> Listener:
+    """A listener that does not run yet."""
+    return Listener(
+        dsn,
+        dsn,
+        on_notify=reports.notifies.put_nowait,
+        on_gap=lambda: reports.gaps.put_nowait(None),
+        connect_timeout_s=5.0,
+        connection_max_age_s=connection_max_age_s,
+        name="relay listening",
+        rng=random.Random(1),
+    )
+
+
+@asynccontextmanager
+async def running(dsn: str, reports: Reports) -> AsyncIterator[Listener]:
+    """A listener that hears what is sent inside the context."""
+    listener = new_listener(dsn, reports)
+    task = asyncio.create_task(listener.run())
+    async with asyncio.timeout(30):
+        await reports.gaps.get()
+    yield listener
+    task.cancel()
+    await asyncio.wait([task])
+
+
+@pytest.fixture
+async def listener(database: str, reports: Reports) -> AsyncIterator[Listener]:
+    """A running listener."""
+    async with running(database, reports) as listener:
+        yield listener
+
+
+async def test_a_notify_is_reported_with_its_destination(
+    listener: Listener, reports: Reports, connection: Connection
+) -> None:
+    await connection.execute("NOTIFY outbox, 'shop'")
+    async with asyncio.timeout(30):
+        assert await reports.notifies.get() == "shop"
+    assert listener.hears
+
+
+async def test_a_notify_in_another_encoding_delays_no_other(postgres: Postgres, reports: Reports) -> None:
+    with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
+        connection.execute("CREATE DATABASE latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
+    latin = postgres.dsn("latin")
+    async with running(latin, reports), await psycopg.AsyncConnection.connect(latin) as producer:
+        # Both arrive together.
+        await producer.execute("SELECT pg_notify('outbox', chr(233)), pg_notify('outbox', 'shop')")
+        await producer.commit()
+        async with asyncio.timeout(20):
+            while await reports.notifies.get() != "shop":
+                pass
+
+
+async def test_a_new_connection_reports_a_gap(listener: Listener, reports: Reports, connection: Connection) -> None:
+    await connection.execute(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'relay listening'"
+    )
+    async with asyncio.timeout(30):
+        await reports.gaps.get()
+    assert (listener.hears, listener.failures) == (True, 1)
+
+
+async def test_an_old_connection_is_replaced_without_a_pause(database: str, reports: Reports) -> None:
+    listener = new_listener(database, reports, connection_max_age_s=0.01)
+    task = asyncio.create_task(listener.run())
+    async with asyncio.timeout(30):
+        for _ in range(3):
+            await reports.gaps.get()
+    assert listener.failures == 0
+    task.cancel()
+    await asyncio.wait([task])

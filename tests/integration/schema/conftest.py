@@ -1,0 +1,78 @@
+"""A login role for each role of the schema, and connections as these logins."""
+
+import socket
+from collections.abc import AsyncIterator, Iterator
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from relay.local.sandbox import Sandbox
+from tests.conftest import MAJOR, OPTIONS
+from tests.integration.schema.rows import Connection
+from tests.support.majors import binaries
+from tests.support.postgres import Postgres
+
+LOGINS = {"schema_producer": "outbox_producer", "schema_relay": "outbox_relay", "schema_reader": "outbox_reader"}
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _logins(migrated: str) -> None:
+    with psycopg.connect(migrated, autocommit=True) as connection:
+        for login, role in LOGINS.items():
+            connection.execute(f"CREATE ROLE {login} LOGIN IN ROLE {role}".encode())
+
+
+@pytest.fixture
+async def producer(database: str) -> AsyncIterator[Connection]:
+    """An application's connection to `database`, in autocommit."""
+    async with await psycopg.AsyncConnection.connect(database, user="schema_producer", autocommit=True) as connection:
+        yield connection
+
+
+@pytest.fixture
+async def replica(database: str) -> AsyncIterator[Connection]:
+    """A relay's connection to `database`, in autocommit."""
+    async with await psycopg.AsyncConnection.connect(database, user="schema_relay", autocommit=True) as connection:
+        yield connection
+
+
+@pytest.fixture
+async def viewer(database: str) -> AsyncIterator[Connection]:
+    """A viewer's connection to `database`, in autocommit."""
+    async with await psycopg.AsyncConnection.connect(database, user="schema_reader", autocommit=True) as connection:
+        yield connection
+
+
+@pytest.fixture
+def unused_port() -> Iterator[int]:
+    """A TCP port on 127.0.0.1 that refuses connections: it is bound but not listening."""
+    with socket.socket() as taken:
+        taken.bind(("127.0.0.1", 0))
+        yield int(taken.getsockname()[1])
+
+
+@pytest.fixture
+def copy(postgres: Postgres, template: str, _numbers: Iterator[int]) -> str:
+    """The DSN of a migrated database for this test alone."""
+    return postgres.create_database(f"copy_{next(_numbers)}", template=template)
+
+
+@pytest.fixture(scope="module")
+def _other_cluster() -> Iterator[Postgres]:
+    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
+        yield postgres
+
+
+@pytest.fixture
+def elsewhere(_other_cluster: Postgres) -> Postgres:
+    """A separate cluster without the relay's roles."""
+    with psycopg.connect(_other_cluster.dsn(), autocommit=True) as connection:
+        for (name,) in connection.execute(
+            "SELECT datname FROM pg_database WHERE datname NOT IN ('postgres')"
+        ).fetchall():
+            if not name.startswith("template"):
+                connection.execute(sql.SQL("DROP DATABASE {} WITH (FORCE)").format(sql.Identifier(name)))
+        for role in (*LOGINS.values(), "owner"):
+            connection.execute(sql.SQL("DROP ROLE IF EXISTS {}").format(sql.Identifier(role)))
+    return _other_cluster

@@ -1,0 +1,45 @@
+"""docs/produce/contract.md agrees with the database."""
+
+import re
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.integration.schema.rows import Connection, column, rows
+from tests.integration.schema.test_roles import WRITABLE
+
+ROOT = Path(__file__).parents[3]
+TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()
+
+
+def test_its_lines_fit_the_width_of_a_screen() -> None:
+    assert max(map(len, TEXT.splitlines())) <= 120
+
+
+def test_its_columns_are_the_ones_a_producer_may_write() -> None:
+    # test_defaults.py shows that the database refuses a value in each other column.
+    assert set(re.findall(r"^\| `(\w+)` \|", TEXT, re.MULTILINE)) == WRITABLE
+
+
+async def test_its_example_runs_for_a_producer(connection: Connection, producer: Connection) -> None:
+    await producer.execute("CREATE TEMP TABLE orders (id int, status text)")
+    [example] = re.findall(r"```sql\n(.*?)```", TEXT, re.DOTALL)
+    await producer.execute(example.encode())
+    assert await rows(connection, "SELECT topic, entity_key, status FROM outbox.job") == [
+        ("order.paid", "order-42", "unrouted")
+    ]
+
+
+async def test_its_error_is_the_one_that_postgresql_raises(producer: Connection) -> None:
+    [(expected, sqlstate)] = re.findall(r"ERROR: (.*?)  \(SQLSTATE (\d+)\)", TEXT)
+    with pytest.raises(psycopg.Error) as refused:
+        await producer.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('x', '', '{}')")
+    assert (refused.value.diag.message_primary, refused.value.sqlstate) == (expected, sqlstate)
+
+
+async def test_it_names_every_status(connection: Connection) -> None:
+    [source] = await column(connection, "SELECT prosrc FROM pg_proc WHERE proname = 'check_job'")
+    [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", source)
+    last = TEXT[TEXT.index("## Status") :]
+    assert set(re.findall(r"'(\w+)'", rule)) == set(re.findall(r"`(\w+)`", last)) - {"status", "outbox_reader"}

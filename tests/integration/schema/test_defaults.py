@@ -1,0 +1,82 @@
+"""A producer may name every column in an INSERT, as ORMs do, but sets only those of the contract."""
+
+import pytest
+from psycopg import errors
+
+from tests.integration.schema.rows import column, insert, subscribe, value
+from tests.integration.schema.test_roles import WRITABLE
+
+COLUMNS = "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.job'::regclass AND attnum > 0"
+CHOSEN = {
+    "id": "1000",
+    "status": "done",
+    "holds_lane": "false",
+    "redrive": "true",
+    "attempts": "1",
+    "claims": "1",
+    "locked_until": "2222-02-02",
+    "finished_at": "2222-02-02",
+    "locked_by": "me",
+    "created_at": "2002-02-02",
+    "scheduled_at": "2222-02-02",
+    "reported_at": "2222-02-02",
+}
+WITH_ID = "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE VALUES (%s, 'x', '{}')"
+
+
+@pytest.mark.parametrize("count", [1, 3])
+async def test_default_is_accepted_in_every_column(connection, producer, count):
+    await subscribe(connection, "one", "*")
+    await subscribe(connection, "two", "*")
+    others = [name for name in await column(connection, COLUMNS) if name not in {"topic", "payload"}]
+    row = "('x', '{}'" + ", DEFAULT" * len(others) + ")"
+    statement = f"INSERT INTO outbox.job (topic, payload, {', '.join(others)}) VALUES {', '.join([row] * count)}"  # noqa: S608
+    assert await column(producer, f"{statement} RETURNING id") == [1, 3, 5][:count]
+    assert await column(connection, "SELECT destination FROM outbox.job ORDER BY id") == ["one", "two"] * count
+
+
+async def test_any_other_value_in_a_column_of_the_relay_is_refused(connection, producer):
+    assert CHOSEN.keys() == set(await column(connection, COLUMNS)) - WRITABLE
+    for name, chosen in CHOSEN.items():
+        statement = f"INSERT INTO outbox.job (topic, payload, {name}) OVERRIDING SYSTEM VALUE VALUES ('x', '{{}}', %s)"  # noqa: S608
+        with pytest.raises(errors.InsufficientPrivilege) as refused:
+            await producer.execute(statement, [chosen])
+        assert refused.value.diag.column_name == name
+
+
+@pytest.mark.parametrize("chosen", [-1, 1, 3, 1000, None])
+async def test_a_session_that_has_inserted_jobs_cannot_choose_an_id(connection, producer, chosen):
+    assert [await insert(producer), await insert(producer)] == [1, 2]
+    await connection.execute("DELETE FROM outbox.job WHERE id = 1")
+    with pytest.raises(errors.InsufficientPrivilege):
+        await producer.execute(WITH_ID, [chosen])
+
+
+async def test_the_columns_of_the_contract_may_be_written(connection):
+    query = "SELECT name FROM unnest(%s::text[]) AS name WHERE has_column_privilege(%s, 'outbox.job', name, 'INSERT')"
+    assert set(await column(connection, query, list(WRITABLE), "outbox_producer")) == WRITABLE
+
+
+async def test_copy_cannot_choose_an_id(producer):
+    with pytest.raises(errors.InsufficientPrivilege):
+        async with producer.cursor().copy("COPY outbox.job (id, topic, payload) FROM STDIN") as copy:
+            await copy.write_row([1000, "x", "{}"])
+
+
+async def test_an_id_that_is_chosen_after_a_job_of_the_same_transaction_is_replaced(connection, producer):
+    async with producer.transaction():
+        await insert(producer)
+        await producer.execute(WITH_ID, [-5])
+    assert await column(connection, "SELECT id FROM outbox.job ORDER BY id") == [1, 2]
+
+
+async def test_a_value_may_come_from_a_function_that_inserts_a_job(connection, producer):
+    await producer.execute(
+        "INSERT INTO outbox.job (topic, payload) VALUES ('outer', to_json(outbox.enqueue_ordered('inner', 'e', '{}')))"
+    )
+    assert await column(connection, "SELECT topic FROM outbox.job ORDER BY id") == ["inner", "outer"]
+
+
+async def test_the_owner_restores_jobs_with_their_ids(connection):
+    await connection.execute(WITH_ID, [1000])
+    assert await value(connection, "SELECT id FROM outbox.job") == 1000

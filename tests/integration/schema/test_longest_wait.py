@@ -1,0 +1,56 @@
+"""outbox.longest_wait_s() tells an autoscaler whether more replicas would help."""
+
+from typing import Any
+
+import pytest
+from psycopg.types.json import Jsonb
+
+from tests.integration.schema.rows import Connection, insert, value
+
+WAIT = "SELECT outbox.longest_wait_s()"
+REPLICA = """
+INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
+VALUES (%s, '1', now(), now() - %s * interval '1 s', '{shop,mail}', %s)
+"""
+
+
+@pytest.fixture
+async def replica(connection: Connection) -> None:
+    """A replica that sends to `shop` and `mail`."""
+    await connection.execute(REPLICA, ("one", 0, Jsonb({"mail": {"error": {"detail": "503"}}})))
+
+
+async def due(connection: Connection, destination: str, seconds: float, **columns: Any) -> None:
+    """Inserts a job that has been due for some seconds."""
+    job = await insert(connection, destination=destination, **columns)
+    await connection.execute("UPDATE outbox.job SET run_at = now() - %s * interval '1 s' WHERE id = %s", (seconds, job))
+
+
+@pytest.mark.usefixtures("replica")
+async def test_the_job_that_has_been_due_longest_counts(connection: Connection, viewer: Connection) -> None:
+    assert await value(connection, WAIT) == 0
+    await due(connection, "shop", -60)
+    assert await value(connection, WAIT) == 0
+    await due(connection, "shop", 10)
+    await due(connection, "mail", 40, priority=3)
+    await due(connection, "mail", 20)
+    assert 40 <= await value(viewer, WAIT) < 45
+
+
+@pytest.mark.parametrize(
+    "why",
+    [
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('shop', now(), 'closed')",
+        "UPDATE outbox.replica SET destinations = '{mail}'",
+        "UPDATE outbox.replica SET seen_at = now() - interval '1 min'",
+        """UPDATE outbox.replica SET state = '{"shop": {"breaker": "open"}}'""",
+        """UPDATE outbox.replica SET state = '{"shop": {"limited": true}}'""",
+    ],
+    ids=["paused", "not served", "no replica", "circuit open", "limited"],
+)
+@pytest.mark.usefixtures("replica")
+async def test_jobs_that_more_replicas_cannot_deliver_do_not_count(connection: Connection, why: str) -> None:
+    await due(connection, "shop", 10)
+    assert await value(connection, WAIT) >= 10
+    await connection.execute(why.encode())
+    assert await value(connection, WAIT) == 0

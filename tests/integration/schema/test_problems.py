@@ -1,0 +1,233 @@
+"""Problems that keep a replica from working although the schema and the privileges are right."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+from psycopg import AsyncConnection, sql
+
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.migration import Comparison
+from relay.database.schema.problems import Problem, add_problems, catalog_problems, sequence_problems
+from relay.database.statements import SQL
+from relay.operator.ids import advance_ids
+from tests.integration.schema.rows import Connection, connected, insert
+from tests.integration.schema.test_packaging import relay
+from tests.support.postgres import Postgres
+
+RLS = "ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY"
+FOREIGN = (
+    "CREATE EXTENSION file_fdw; CREATE SERVER f FOREIGN DATA WRAPPER file_fdw;"
+    " CREATE FOREIGN TABLE outbox.{} () SERVER f OPTIONS (filename '/dev/null')"
+)
+ALL = "CREATE POLICY every ON outbox.job TO outbox_relay USING (true)"
+EACH = "; ".join(
+    f"CREATE POLICY may_{command} ON outbox.job FOR {command} TO outbox_relay USING (true)"
+    for command in ("SELECT", "UPDATE", "DELETE")
+)
+
+STOPS = [
+    (RLS, "row-level security hides rows of outbox.job from this user"),
+    (f"{RLS}; CREATE POLICY few ON outbox.job TO outbox_relay USING (priority > 0)", "hides rows of outbox.job"),
+    (f"{RLS}; CREATE POLICY look ON outbox.job FOR SELECT TO outbox_relay USING (true)", "hides rows of outbox.job"),
+    (f"{RLS}; {ALL}; CREATE POLICY not_all ON outbox.job AS RESTRICTIVE USING (id > 9)", "hides rows of outbox.job"),
+    (f"{RLS}; CREATE POLICY other ON outbox.job TO outbox_reader USING (true)", "hides rows of outbox.job"),
+    ("ALTER TABLE outbox.attempt ENABLE ROW LEVEL SECURITY", "hides rows of outbox.attempt"),
+    ("CREATE RULE lost AS ON UPDATE TO outbox.job DO INSTEAD NOTHING", "DROP RULE lost ON outbox.job"),
+    ("CREATE TABLE public.child () INHERITS (outbox.job)", "ALTER TABLE public.child NO INHERIT outbox.job"),
+    ("DROP TABLE outbox.sample", "table outbox.sample is missing, though its migration is recorded"),
+    ("DROP TABLE outbox.sample; CREATE VIEW outbox.sample AS SELECT 1", "outbox.sample is a view, not a table"),
+    (f"DROP TABLE outbox.sample; {FOREIGN.format('sample')}", "outbox.sample is a foreign table, not a table"),
+]
+HINDERS = [
+    (f"{RLS}; {ALL}", "producers can only insert what a policy lets them"),
+    (f"{RLS}; {EACH}", "producers can only insert what a policy lets them"),
+    ("ALTER TABLE outbox.job DISABLE TRIGGER job_route", "ALTER TABLE outbox.job ENABLE TRIGGER job_route"),
+    ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_wake", "trigger job_wake of outbox.job does not fire"),
+    ("ALTER TABLE outbox.job DISABLE TRIGGER USER", "trigger job_normalise of outbox.job does not fire"),
+    (
+        "ALTER DATABASE obstacles SET default_transaction_read_only = on",
+        "cannot insert jobs: ALTER DATABASE obstacles RESET default_transaction_read_only",
+    ),
+    (
+        "ALTER ROLE schema_producer SET default_transaction_read_only = on",
+        "cannot insert jobs: ALTER ROLE schema_producer RESET default_transaction_read_only",
+    ),
+]
+NOTHING = "CREATE FUNCTION {}() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'"
+DROPS_JOBS = [
+    "ALTER TABLE outbox.job SET UNLOGGED",
+    "CREATE UNIQUE INDEX ON outbox.job (idempotency_key)",
+    'CREATE UNIQUE INDEX "only once" ON outbox.job (lower(idempotency_key)) INCLUDE (id) WHERE holds_lane',
+    "CREATE UNIQUE INDEX ON outbox.job (destination, idempotency_key)",
+    "ALTER TABLE outbox.job ADD UNIQUE (topic, entity_key) DEFERRABLE",
+    "ALTER TABLE outbox.job ADD EXCLUDE USING hash (idempotency_key WITH =)",
+    (
+        f'{NOTHING.format("outbox.skip")}; CREATE TRIGGER "Skip" BEFORE INSERT OR UPDATE ON outbox.job'
+        " FOR EACH ROW EXECUTE FUNCTION outbox.skip()"
+    ),
+    (
+        "CREATE TABLE public.orders (key text PRIMARY KEY);"
+        " ALTER TABLE outbox.job ADD FOREIGN KEY (entity_key) REFERENCES public.orders ON DELETE CASCADE"
+    ),
+]
+HARMLESS = [
+    "CREATE INDEX ON outbox.job (idempotency_key)",
+    "CREATE UNIQUE INDEX ON outbox.job (topic, id)",
+    (
+        f"{NOTHING.format('public.audit')}; CREATE TRIGGER audit AFTER INSERT ON outbox.job"
+        " FOR EACH ROW EXECUTE FUNCTION public.audit()"
+    ),
+    "ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_route",
+    "ALTER TABLE outbox.job FORCE ROW LEVEL SECURITY",
+    "CREATE TABLE public.other (LIKE outbox.job)",
+    "ALTER ROLE schema_relay SET default_transaction_read_only = on",
+]
+AHEAD = Comparison("same", "the schema is right", usable=True)
+
+
+@pytest.fixture(scope="module")
+async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
+    """A connection to a migrated database. The tests roll back their changes."""
+    async with await AsyncConnection.connect(postgres.create_database("obstacles", template=template)) as connection:
+        yield connection
+        await connection.rollback()
+
+
+async def found(connection: Connection, change: str) -> list[Problem]:
+    """Returns the problems that a replica's user finds after a change. The change is rolled back."""
+    await connection.execute(change.encode())
+    await connection.execute(SQL["print_settings"])
+    await connection.execute("SET LOCAL ROLE schema_relay")
+    obstacles = await catalog_problems(Transaction(Exchange(connection)))
+    await connection.rollback()
+    return obstacles
+
+
+@pytest.mark.parametrize(("change", "expected"), STOPS, ids=[change[:60] for change, _ in STOPS])
+async def test_a_problem_that_stops_a_replica_comes_first(one: Connection, change: str, expected: str) -> None:
+    first, *_ = await found(one, change)
+    assert expected in first.sentence
+    assert first.stops
+
+
+@pytest.mark.parametrize(("change", "expected"), HINDERS, ids=[change[:60] for change, _ in HINDERS])
+async def test_a_problem_of_producers_does_not_stop_a_replica(one: Connection, change: str, expected: str) -> None:
+    obstacles = await found(one, change)
+    assert any(expected in each.sentence for each in obstacles)
+    assert not any(each.stops for each in obstacles)
+
+
+@pytest.mark.parametrize("change", DROPS_JOBS)
+async def test_what_can_drop_a_job_is_a_fault_that_the_suggested_statement_removes(
+    one: Connection, change: str
+) -> None:
+    [problem] = await found(one, change)
+    assert (problem.fault, problem.stops) == (True, False)
+    remedy = problem.sentence.partition(": ")[2].partition(";")[0]
+    assert await found(one, f"{change}; {remedy}") == []
+
+
+@pytest.mark.parametrize("change", HARMLESS)
+async def test_a_harmless_change_is_no_problem(one: Connection, change: str) -> None:
+    assert await found(one, change) == []
+
+
+async def test_row_level_security_does_not_apply_to_the_owner(one: Connection) -> None:
+    await one.execute(RLS.encode())
+    [policies] = await catalog_problems(Transaction(Exchange(one)))
+    await one.rollback()
+    assert (policies.stops, policies.fault) == (False, False)
+
+
+async def behind(dsn: str) -> list[str]:
+    """Returns what a replica's user finds wrong with the sequences."""
+    async with (
+        Database(dsn.replace("postgres@", "schema_relay@"), name="obstacles") as connections,
+        connections.transaction() as transaction,
+    ):
+        return [each.sentence for each in await sequence_problems(transaction)]
+
+
+async def test_the_suggested_command_repairs_a_reset_sequence(copy: str) -> None:
+    async with connected(copy) as connection:
+        for _ in range(3):
+            await insert(connection)
+        assert await behind(copy) == []
+        await connection.execute("SELECT setval('outbox.job_id_seq', 3, false)")
+        [sentence] = await behind(copy)
+        assert "outbox.job would give the id 3 again, though ids up to 3 were used" in sentence
+        assert sentence.endswith("run `relay advance-ids`")
+        async with Database(copy.replace("postgres@", "schema_relay@"), name="operator") as connections:
+            advanced = await advance_ids(connections, past=None, actor="me", why=None)
+        assert await behind(copy) == []
+        assert await insert(connection) == advanced.to_id + 1
+
+
+async def test_ids_that_a_running_backfill_has_reserved_count(copy: str) -> None:
+    async with connected(copy) as connection:
+        await connection.execute(
+            "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('new', 'old', 5, 9)"
+        )
+        [sentence] = await behind(copy)
+        assert "ids up to 9 were used" in sentence
+        await connection.execute("UPDATE outbox.backfill SET ended_at = now()")
+        assert await behind(copy) == []
+
+
+async def test_ids_of_deleted_jobs_count_if_an_operation_names_them(copy: str) -> None:
+    async with connected(copy) as connection:
+        await connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('me', 'cancel', 7)")
+    [sentence] = await behind(copy)
+    assert "outbox.job would give the id 1 again, though ids up to 7 were used" in sentence
+
+
+async def test_the_sequence_of_operations_is_checked_too(copy: str) -> None:
+    async with connected(copy) as connection:
+        await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('me', 'sync')")
+        await connection.execute("ALTER TABLE outbox.operation ALTER id RESTART")
+    [sentence] = await behind(copy)
+    assert "outbox.operation would give the id 1 again" in sentence
+
+
+@pytest.mark.parametrize(
+    "change", [RLS, "ALTER TABLE outbox.job ALTER id RESTART"], ids=["hidden rows", "ids given again"]
+)
+async def test_a_schema_with_a_problem_is_not_usable(copy: str, change: str) -> None:
+    async with connected(copy) as connection:
+        await insert(connection)
+        await connection.execute(change.encode())
+    async with (
+        Database(copy.replace("postgres@", "schema_relay@"), name="obstacles") as connections,
+        connections.transaction() as transaction,
+    ):
+        found = await add_problems(AHEAD, transaction)
+    assert not found.usable
+    assert "outbox.job" in found.sentence
+
+
+@pytest.mark.parametrize("change", [RLS, "ALTER TABLE outbox.job ALTER id RESTART"])
+async def test_a_replica_does_not_start_with_such_a_problem(copy: str, change: str) -> None:
+    async with connected(copy) as connection:
+        await insert(connection)
+        await connection.execute(change.encode())
+    done = relay(copy.replace("postgres@", "schema_relay@"), "run")
+    assert (done.returncode, done.stdout) == (4, "")
+    assert "outbox.job" in done.stderr.splitlines()[-1]
+
+
+async def test_check_names_a_missing_table_and_the_next_step(copy: str) -> None:
+    async with connected(copy) as connection:
+        await connection.execute("DROP TABLE outbox.sample")
+    plain, schema = relay(copy, "check"), relay(copy, "check", "--schema")
+    assert (plain.returncode, schema.returncode) == (1, 1)
+    assert "table outbox.sample is missing, though its migration is recorded: `relay check --schema`" in plain.stdout
+    assert "table sample is missing" in schema.stdout
+
+
+async def test_the_name_of_a_rule_is_quoted_in_the_suggested_statement(one: Connection) -> None:
+    name = sql.Identifier("x; DROP TABLE outbox.job")
+    await one.execute(sql.SQL("CREATE RULE {} AS ON DELETE TO outbox.job DO INSTEAD NOTHING").format(name))
+    [rule, *_] = await catalog_problems(Transaction(Exchange(one)))
+    await one.rollback()
+    assert 'DROP RULE "x; DROP TABLE outbox.job" ON outbox.job' in rule.sentence

@@ -1,0 +1,213 @@
+"""What `relay migrate` refuses. Each refusal says what to do, following it helps, and nothing was changed."""
+
+import asyncio
+import subprocess
+import sys
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
+from relay.errors import DatabaseUnavailableError
+from tests.integration.schema.rows import Connection, connected, rows, value
+from tests.integration.schema.steps import NAMES
+from tests.integration.schema.test_packaging import relay
+from tests.support.postgres import Postgres
+
+NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
+ROLES = ("outbox_producer", "outbox_reader", "outbox_relay")
+
+
+async def user(connection: Connection, dsn: str, *grants: str) -> str:
+    """Creates a user of this database with these grants. Returns the user's DSN."""
+    name = f"user_of_{dsn.rpartition('/')[2]}"
+    for statement in (f"CREATE ROLE {name} LOGIN", *(grant.format(user=name) for grant in grants)):
+        await connection.execute(statement.encode())
+    return dsn.replace("postgres@", f"{name}@")
+
+
+async def test_a_user_who_may_not_create_the_schema_is_told_the_grant(new_database: str) -> None:
+    async with connected(new_database) as connection:
+        mine = await user(connection, new_database)
+        refused = relay(mine, "migrate")
+        assert (refused.returncode, refused.stdout) == (3, "")
+        assert await value(connection, NOTHING) == 0
+        grant = refused.stderr.partition("outbox: ")[2].partition(",")[0]
+        assert grant.startswith("GRANT CREATE ON DATABASE ")
+        await connection.execute(grant.encode())
+    assert relay(mine, "migrate").returncode == 0
+
+
+@pytest.mark.usefixtures("template")
+async def test_the_suggested_grant_quotes_the_names(postgres: Postgres) -> None:
+    dsn = postgres.create_database("my-app")
+    async with connected(dsn) as connection:
+        await connection.execute('CREATE ROLE "relay@p.iam" LOGIN')
+        mine = make_conninfo(dsn, user="relay@p.iam")
+        grant = relay(mine, "migrate").stderr.partition("outbox: ")[2].partition(",")[0]
+        assert grant == 'GRANT CREATE ON DATABASE "my-app" TO "relay@p.iam"'
+        await connection.execute(grant.encode())
+    assert relay(mine, "migrate").returncode == 0
+
+
+async def test_the_owner_of_the_schema_needs_no_right_to_create_one(new_database: str) -> None:
+    async with connected(new_database) as connection:
+        mine = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
+        done = relay(mine, "migrate")
+        assert (done.returncode, done.stderr) == (0, "")
+        await connection.execute("DELETE FROM outbox.migration WHERE version = 31")
+    assert relay(mine, "migrate").stdout == f"applied {NAMES[30]}\n"
+
+
+async def test_a_user_who_may_not_create_roles_is_told_the_statements(elsewhere: Postgres) -> None:
+    dsn = elsewhere.create_database("app")
+    async with connected(dsn) as connection:
+        await connection.execute("CREATE ROLE owner LOGIN; ALTER DATABASE app OWNER TO owner")
+        mine = dsn.replace("postgres@", "owner@")
+        refused = relay(mine, "migrate")
+        assert (refused.returncode, refused.stdout) == (3, "")
+        assert len(refused.stderr.splitlines()) == 1
+        assert await value(connection, NOTHING) == 0
+        statements = refused.stderr.partition("run ")[2].partition(" as a user")[0]
+        assert statements == " ".join(f"CREATE ROLE {role} NOLOGIN;" for role in ROLES)
+        await connection.execute(statements.encode())
+    assert relay(mine, "migrate").returncode == 0
+
+
+async def test_a_user_who_does_not_own_the_schema_is_told_who_does(copy: str) -> None:
+    async with connected(copy) as connection:
+        await connection.execute("DELETE FROM outbox.migration WHERE name = %s", [NAMES[-1]])
+        mine = await user(
+            connection, copy, "GRANT SELECT ON outbox.migration TO {user}", "GRANT outbox_relay TO {user}"
+        )
+    refused = relay(mine, "migrate")
+    assert refused.returncode == 3
+    assert "does not own the schema outbox and what is in it: run `relay migrate` as postgres" in refused.stderr
+
+
+async def test_migrate_needs_no_privilege_if_there_is_nothing_to_do(copy: str) -> None:
+    async with connected(copy) as connection:
+        mine = await user(connection, copy, "GRANT outbox_relay TO {user}")
+    assert relay(mine, "migrate").stdout == "nothing to do\n"
+
+
+async def test_a_refused_migrate_does_not_suggest_relay_check(copy: str) -> None:
+    async with connected(copy) as connection:
+        mine = await user(connection, copy)
+    refused = relay(mine, "migrate")
+    assert refused.returncode == 3
+    assert "run `relay migrate` as postgres" in refused.stderr
+    assert "relay check" not in refused.stderr
+
+
+async def test_hidden_migrations_do_not_count_as_missing(copy: str) -> None:
+    async with connected(copy) as connection:
+        mine = await user(connection, copy, "GRANT outbox_relay TO {user}")
+        await connection.execute("ALTER TABLE outbox.migration ENABLE ROW LEVEL SECURITY")
+        for verb in (["migrate"], ["migrate", "--check"], ["check"]):
+            refused = relay(mine, *verb)
+            said = refused.stdout + refused.stderr
+            assert refused.returncode
+            assert "row-level security hides rows of outbox.migration from this user: " in said
+        await connection.execute(said.partition("from this user: ")[2].encode())
+    assert relay(mine, "migrate", "--check").returncode == 0
+
+
+FOREIGN = (
+    "CREATE SCHEMA outbox; CREATE EXTENSION file_fdw; CREATE SERVER f FOREIGN DATA WRAPPER file_fdw;"
+    " CREATE FOREIGN TABLE outbox.{} (id bigint) SERVER f OPTIONS (filename '/dev/null')"
+)
+
+
+@pytest.mark.parametrize(
+    ("made", "said"),
+    [
+        (FOREIGN.format("migration"), "outbox.migration is not a table"),
+        ("CREATE SCHEMA outbox; CREATE VIEW outbox.migration AS SELECT 1", "outbox.migration is not a table"),
+        (FOREIGN.format("job"), "holds job, but no table of migrations"),
+        ("CREATE SCHEMA outbox; CREATE TABLE outbox.job (id bigint)", "holds job, but no table of migrations"),
+    ],
+    ids=["foreign migration", "view migration", "foreign job", "another's job"],
+)
+async def test_a_schema_of_another_application_is_left_unchanged(new_database: str, made: str, said: str) -> None:
+    everything = "SELECT relname, relkind::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace ORDER BY 1"
+    async with connected(new_database) as connection:
+        await connection.execute(made.encode())
+        before = await rows(connection, everything)
+        for verb in (["migrate"], ["migrate", "--check"], ["check"]):
+            refused = relay(new_database, *verb)
+            assert refused.returncode
+            assert "Traceback" not in refused.stderr
+        refused = relay(new_database, "migrate")
+        assert (refused.returncode, said in refused.stderr) == (4, True)
+        assert await rows(connection, everything) == before
+
+
+async def test_a_waiting_migration_reports_the_blocking_session(new_database: str) -> None:
+    # The next one takes a lock on the table of jobs.
+    before = NAMES.index("0010_new_rows")
+    await migrate(new_database, migrations()[:before])
+    waits = "SELECT count(*) > 0 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
+    async with (
+        connected(new_database) as observer,
+        await psycopg.AsyncConnection.connect(new_database, application_name="nightly report") as report,
+    ):
+        await report.execute("SELECT count(*) FROM outbox.job")
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "relay", "migrate",
+            env={"RELAY_DATABASE_DSN": new_database}, stdout=subprocess.PIPE,
+        )  # fmt: skip
+        assert process.stdout is not None
+        said = (await process.stdout.readline()).decode()
+        assert await value(observer, waits) or process.returncode is None
+        since = await value(observer, "SELECT xact_start FROM pg_stat_activity WHERE pid = %s", report.info.backend_pid)
+        assert said == (
+            f"waits for pid {report.info.backend_pid}, user postgres, application nightly report,"
+            f" in a transaction since {since:%Y-%m-%d %H:%M:%S}Z\n"
+        )
+        await report.rollback()
+        rest, _ = await process.communicate()
+        assert process.returncode == 0
+        assert NAMES[before] in rest.decode()
+
+
+async def test_a_waiting_migration_reports_another_migration(copy: str) -> None:
+    async with await psycopg.AsyncConnection.connect(copy, application_name="relay migrate") as other:
+        await other.execute("SELECT pg_advisory_xact_lock(122550254464888)")
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "relay", "migrate",
+            env={"RELAY_DATABASE_DSN": copy}, stdout=subprocess.PIPE,
+        )  # fmt: skip
+        assert process.stdout is not None
+        said = (await process.stdout.readline()).decode()
+        assert said.startswith(f"waits for pid {other.info.backend_pid}, user postgres, application relay migrate")
+        await other.rollback()
+        assert (await process.communicate())[0] == b"nothing to do\n"
+
+
+async def test_a_comparison_waits_3_s_for_a_lock(copy: str) -> None:
+    async with await psycopg.AsyncConnection.connect(copy) as other:
+        await other.execute("LOCK TABLE outbox.migration")
+        async with asyncio.timeout(20):
+            with pytest.raises(DatabaseUnavailableError, match=r"outbox\.migration stayed locked for 3 s"):
+                await compare(copy)
+
+
+async def test_a_comparison_has_a_timeout_for_the_reply(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("relay.database.schema.migrate._COMPARE_TIMEOUT_S", 0.5)
+    async with await asyncio.start_server(_silent, "127.0.0.1") as server:
+        port = server.sockets[0].getsockname()[1]
+        async with asyncio.timeout(30):
+            with pytest.raises(DatabaseUnavailableError, match=r"did not answer within 0\.5 s"):
+                await compare(f"postgresql://postgres@127.0.0.1:{port}/app?sslmode=disable&gssencmode=disable")
+
+
+async def _silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """A server that accepts every login, reads everything and never replies."""
+    await reader.read(1024)
+    writer.write(b"R\0\0\0\x08\0\0\0\0" + b"Z\0\0\0\x05I")
+    while await reader.read(1024):
+        pass
+    writer.close()

@@ -1,0 +1,70 @@
+"""A login with the role outbox_relay can do all of a relay's work."""
+
+import re
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.database.connection.pool import Database
+from relay.database.statements import SQL
+from relay.database.store.fleet import Fleet
+from relay.database.store.jobs import Store
+from relay.errors import RelayError
+from relay.model.claim import Range
+from relay.model.delivery import ErrorClass, Failure, Settlement
+from relay.model.destination import Destination, RetryPolicy
+from relay.operator.registry import Destinations
+from tests.integration.database.jobs import settled_ids
+from tests.integration.schema.rows import Connection, insert
+
+
+# Without those that EXPLAIN cannot take: LOCK, and the DO blocks that only an owner runs.
+@pytest.mark.parametrize("name", sorted(SQL.keys() - {"registry_lock", "grants", "lock_tables"}))
+async def test_a_relay_may_run_each_of_its_statements(replica: Connection, name: str) -> None:
+    # EXPLAIN requires the same privileges as the statement.
+    parameters = dict.fromkeys(re.findall(rb"%\((\w+)\)s", SQL[name]))
+    await replica.execute(b"EXPLAIN " + SQL[name], {key.decode(): None for key in parameters})
+
+
+async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connection) -> None:
+    async with Database(make_conninfo(database, user="schema_relay"), name="relay-test") as connections:
+        await operate(Destinations(connections))
+        await insert(producer, entity_key="order-1")
+        await insert(producer, entity_key="order-1")
+        fleet = Fleet(connections, [], name="one")
+        assert [each.name for each in await fleet.beat({}, idle=True)] == ["one"]
+        await fleet.leave(idle=True)
+        await work(Store(connections, locked_by="here", lease_s=60), Store(connections, locked_by="lost", lease_s=0))
+
+
+async def operate(registry: Destinations) -> None:
+    """Runs every operation of the registry."""
+    assert await registry.missing_privileges() == ([], False)
+    await registry.sync([Destination("shop", "", on_dead="skip")], generation=1, retire=[])
+    await registry.sync([], generation=2, retire=["shop"])
+    with pytest.raises(RelayError):
+        await registry.sync([], generation=1, retire=[])
+    await registry.pause("shop", "closed")
+    assert await registry.resume("shop")
+    assert [destination.name for destination in (await registry.status()).destinations] == ["shop"]
+
+
+async def work(store: Store, late: Store) -> None:
+    """Runs every statement of the pipeline, with one lease that expires at once."""
+    ranges = [Range("shop", 1, free=1, width=10, retries=retries) for retries in (False, True)]
+    [lapsing] = (await late.claim(ranges, payload_bytes=1_000)).jobs
+    shop = [Destination("shop", "", retry=RetryPolicy(max_attempts=9))]
+    expired, _ = await store.expired_leases(shop, limit=10)
+    await store.reclaim(shop, expired)
+    [job] = (await store.claim(ranges, payload_bytes=1_000)).jobs
+    assert job.id == lapsing.id
+    assert await late.renew([lapsing.token]) == (set(), {lapsing.id})
+    failure = Failure(ErrorClass.STATUS, "410", 0.1, 410)
+    dead = Settlement(job, "dead", holds_lane=True, pauses=True, failure=failure)
+    assert settled_ids(await store.settle([dead])) == {job.id}
+    assert await store.unblock_lanes(["shop"], limit=10) == 1
+    await store.repair_stranded(("", ""), limit=10)
+    await store.retain_jobs(0, limit=10)
+    await store.retain_attempts(0, limit=10)
+    await store.retain_dead(0, limit=10)
+    await store.set_idle(idle=True)

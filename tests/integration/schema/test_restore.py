@@ -1,0 +1,144 @@
+"""Restoring a dump in each usual way leaves every row unchanged and the schema complete."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from psycopg import sql
+
+from relay.database.schema.migrate import compare, migrate
+from tests.integration.schema.catalog import catalog
+from tests.integration.schema.restored import dump, restore
+from tests.integration.schema.rows import column, connected, insert, rows, subscribe
+from tests.integration.schema.steps import NAMES
+from tests.integration.schema.test_packaging import relay
+from tests.support.postgres import Postgres
+
+# Rows in every state, by their idempotency key: the columns that differ from a new row.
+STATES = {
+    "new": "",
+    "woken": "run_at = created_at + interval '1 hour'",
+    "retried": "claims = 1, attempts = 1, run_at = now() + interval '1 hour'",
+    "redriven": "claims = 3, redrive = true, run_at = now()",
+    "running": "status = 'running', claims = 1, attempts = 1, locked_by = 'r', locked_until = now()",
+    "blocked": "status = 'blocked'",
+    "done": "status = 'done', claims = 1, attempts = 1, finished_at = now(), holds_lane = false",
+    "dead": "status = 'dead', claims = 1, attempts = 1, finished_at = now()",
+    "discarded": "status = 'discarded', finished_at = now(), holds_lane = false",
+    "unrouted": "destination = NULL, status = 'unrouted'",
+    "cancelled": "destination = NULL, status = 'discarded', finished_at = now(), holds_lane = false",
+}
+ALL = "SELECT to_jsonb(j)::text FROM outbox.job j ORDER BY j.id"
+DATA = ("--data-only", "--exclude-table=outbox.migration")
+
+
+@pytest.fixture
+async def source(copy: str) -> str:
+    """The DSN of a database with a job of each state, a scheduled one, a destination for all topics, and an attempt."""
+    async with connected(copy) as connection:
+        for name, change in STATES.items():
+            await insert(connection, idempotency_key=name, entity_key=name)
+            if change:
+                statement = sql.SQL("UPDATE outbox.job SET {} WHERE idempotency_key = {}")
+                await connection.execute(statement.format(sql.SQL(change), name))
+        await insert(connection, idempotency_key="scheduled", run_at="2222-02-02")
+        await connection.execute("UPDATE outbox.job SET created_at = created_at - interval '1 day'")
+        await connection.execute(
+            "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s)"
+            " VALUES (3, 60, 1, 'r', 'status', '500', 1)"
+        )
+        # Registered after the jobs. If a restore routed the jobs again, they would now find subscribers.
+        await subscribe(connection, "one", "*")
+        await subscribe(connection, "two", "*")
+    return copy
+
+
+@pytest.fixture
+def target(postgres: Postgres, _numbers: Iterator[int]) -> str:
+    """The DSN of an empty database."""
+    return postgres.create_database(f"target_{next(_numbers)}")
+
+
+async def test_a_full_restore_gives_the_same_database(
+    postgres: Postgres, source: str, target: str, tmp_path: Path
+) -> None:
+    dump(postgres, source, tmp_path / "dump")
+    restore(postgres, tmp_path / "dump", target)
+    assert await migrate(target) == []
+    async with connected(source) as before, connected(target) as after:
+        assert await rows(after, ALL) == await rows(before, ALL)
+        assert await catalog(after) == await catalog(before)
+
+
+@pytest.mark.parametrize("options", [(), ("--disable-triggers",)], ids=["with triggers", "triggers disabled"])
+@pytest.mark.parametrize("form", [(), ("--inserts",)], ids=["copy", "inserts"])
+async def test_a_data_only_restore_keeps_every_row_unchanged(
+    postgres: Postgres, source: str, target: str, tmp_path: Path, form: tuple[str, ...], options: tuple[str, ...]
+) -> None:
+    await migrate(target)
+    dump(postgres, source, tmp_path / "dump", *DATA, *form)
+    restore(postgres, tmp_path / "dump", target, *options)
+    async with connected(source) as before, connected(target) as after:
+        assert await rows(after, ALL) == await rows(before, ALL)
+        assert await rows(after, "TABLE outbox.attempt") == await rows(before, "TABLE outbox.attempt")
+        new = await insert(after)
+        assert new > max(await column(before, "SELECT id FROM outbox.job"))
+
+
+async def test_a_schema_only_restore_is_recorded_as_migrated(
+    postgres: Postgres, source: str, target: str, tmp_path: Path
+) -> None:
+    dump(postgres, source, tmp_path / "dump", "--schema-only")
+    restore(postgres, tmp_path / "dump", target)
+    assert (await compare(target)).verdict == "behind"
+    done = relay(target, "migrate")
+    assert (done.returncode, done.stdout) == (0, f"recorded {', '.join(NAMES)}: schema outbox matches them\n")
+    async with connected(source) as before, connected(target) as after:
+        assert await catalog(after) == await catalog(before)
+
+
+async def test_an_unrecorded_schema_that_differs_is_refused(
+    postgres: Postgres, source: str, target: str, tmp_path: Path
+) -> None:
+    async with connected(source) as connection:
+        await connection.execute("DROP INDEX outbox.job_died")
+    dump(postgres, source, tmp_path / "dump", "--schema-only")
+    restore(postgres, tmp_path / "dump", target)
+    done = relay(target, "migrate")
+    assert done.returncode == 4
+    assert "index job_died is missing" in done.stderr
+    async with connected(target) as connection:
+        assert await rows(connection, "TABLE outbox.migration") == []
+
+
+@pytest.fixture
+async def without_roles(
+    postgres: Postgres, elsewhere: Postgres, source: str, tmp_path: Path, _numbers: Iterator[int]
+) -> str:
+    """The DSN of a database that was restored to a cluster without the roles."""
+    target = elsewhere.create_database(f"without_roles_{next(_numbers)}")
+    dump(postgres, source, tmp_path / "dump")
+    said = restore(elsewhere, tmp_path / "dump", target, expected=1)
+    assert 'role "outbox_relay" does not exist' in said
+    return target
+
+
+async def test_missing_roles_are_created_with_their_grants(source: str, without_roles: str) -> None:
+    checked = relay(without_roles, "check", "--schema")
+    done = relay(without_roles, "migrate")
+    again = relay(without_roles, "migrate")
+    assert checked.returncode == 1
+    assert "the role outbox_relay does not exist: run `relay migrate`" in checked.stdout
+    assert (done.returncode, done.stdout) == (
+        0, "created the roles outbox_producer, outbox_reader, outbox_relay\nrestored the grants of schema outbox\n"
+    )  # fmt: skip
+    assert again.stdout == "nothing to do\n"
+    async with connected(source) as before, connected(without_roles) as after:
+        assert await catalog(after) == await catalog(before)
+
+
+async def test_missing_grants_are_restored(postgres: Postgres, source: str, target: str, tmp_path: Path) -> None:
+    dump(postgres, source, tmp_path / "dump", "--no-privileges")
+    restore(postgres, tmp_path / "dump", target)
+    assert relay(target, "migrate").stdout == "restored the grants of schema outbox\n"
+    assert relay(target, "check", "--schema").returncode == 0

@@ -1,0 +1,123 @@
+"""`relay check --schema` names every changed object of schema outbox."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+from psycopg import AsyncConnection
+
+from relay.database.connection.pool import Database
+from relay.database.schema.diff import diff_schema, differences
+from relay.database.statements import SQL
+from tests.integration.schema.rows import Connection, connected
+from tests.integration.schema.snapshot import CATALOG, snapshot
+from tests.integration.schema.test_packaging import relay
+from tests.support.postgres import Postgres
+
+CHANGES = [
+    ("DROP INDEX outbox.job_dead", "index job_dead is missing: CREATE INDEX job_dead ON outbox.job"),
+    ("CREATE INDEX mine ON outbox.job (topic)", "index mine is not the relay's: CREATE INDEX mine ON outbox.job"),
+    ("UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'outbox.job_dead'::regclass", "half built"),
+    (
+        "ALTER TABLE outbox.job DROP CONSTRAINT job_is_valid",
+        "constraint job.job_is_valid is missing: CHECK",
+    ),
+    (
+        "ALTER TABLE outbox.attempt DROP CONSTRAINT attempt_pkey, ADD CONSTRAINT attempt_pkey PRIMARY KEY (job_id)",
+        "constraint attempt.attempt_pkey is `PRIMARY KEY (job_id)`, not `PRIMARY KEY (job_id, claim)`",
+    ),
+    ("ALTER TABLE outbox.job ALTER tracestate TYPE varchar", "column job.tracestate is `character varying`"),
+    ("ALTER TABLE outbox.job ALTER topic DROP NOT NULL", "column job.topic is `text`, not `text NOT NULL`"),
+    ("ALTER TABLE outbox.job ALTER priority SET DEFAULT 2", "column job.priority is `smallint NOT NULL DEFAULT 2`"),
+    ("ALTER TABLE outbox.job ADD note text", "column job.note is not the relay's: text"),
+    ("DROP TRIGGER job_wake ON outbox.job", "trigger job.job_wake is missing: CREATE TRIGGER job_wake"),
+    ("ALTER TABLE outbox.job DISABLE TRIGGER job_route", "not enabled for every session"),
+    (
+        "CREATE OR REPLACE FUNCTION outbox.wake() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'",
+        "function outbox.wake() has another definition than this version's",
+    ),
+    ("DROP FUNCTION outbox.enqueue_ordered", "function outbox.enqueue_ordered(text,"),
+    ("CREATE VIEW outbox.mine AS SELECT 1", "view mine is not the relay's"),
+    ("CREATE TABLE outbox.mine ()", "table mine is not the relay's"),
+    ("ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY", "table job is `permanent, row-level security`, not"),
+    ("ALTER TABLE outbox.job FORCE ROW LEVEL SECURITY", "table job is `permanent, row-level security for its owner`"),
+    ("CREATE POLICY mine ON outbox.job USING (id > 9)", "policy job.mine is not the relay's: PERMISSIVE for ALL to P"),
+    ("CREATE RULE mine AS ON INSERT TO outbox.job DO INSTEAD NOTHING", "rule job.mine is not the relay's: CREATE RULE"),
+    ("CREATE TABLE public.kid () INHERITS (outbox.job)", "child public.kid of job is not the relay's"),
+    ("CREATE TABLE public.p (); ALTER TABLE outbox.job INHERIT public.p", "child outbox.job of public.p is not"),
+    ("CREATE TABLE outbox.parts (id int) PARTITION BY LIST (id)", "table parts is not the relay's: partitioned"),
+    ("ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_route", "not enabled for every session"),
+    ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route", "not enabled for every session"),
+    ("ALTER TABLE outbox.attempt SET UNLOGGED", "table attempt is `unlogged`, not `permanent`"),
+    ("ALTER SEQUENCE outbox.job_id_seq CACHE 100", "cache 100"),
+    ("GRANT UPDATE (status) ON outbox.job TO outbox_producer", "outbox_producer on job.status is `INSERT, UPDATE`"),
+    ("REVOKE UPDATE ON outbox.job FROM outbox_relay", "grant to outbox_relay on job is `DELETE, SELECT`, not"),
+    ("GRANT EXECUTE ON FUNCTION outbox.route() TO PUBLIC", "grant to PUBLIC on outbox.route() is not"),
+    ("REVOKE USAGE ON SCHEMA outbox FROM outbox_reader", "grant to outbox_reader on outbox is missing: USAGE"),
+]  # fmt: skip
+
+HARMLESS = [
+    "ALTER TABLE outbox.job SET (fillfactor = 70)",
+    "GRANT SELECT ON outbox.job TO pg_monitor",
+    "COMMENT ON TABLE outbox.job IS 'ours'",
+    "ALTER TABLE outbox.job OWNER TO pg_monitor",
+    "SET LOCAL search_path = outbox, public",
+]
+
+
+@pytest.fixture(scope="module")
+async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
+    """A connection to a migrated database. The tests roll back their changes."""
+    async with await AsyncConnection.connect(postgres.create_database("drift", template=template)) as connection:
+        yield connection
+
+
+async def sentences(connection: Connection, change: str) -> list[str]:
+    """Returns the differences after a change. The change is rolled back."""
+    await connection.execute(change.encode())
+    await connection.execute(SQL["print_settings"])
+    cursor = await connection.execute(SQL["catalog"])
+    found = differences(await cursor.fetchall())
+    await connection.rollback()
+    return [each.sentence for each in found]
+
+
+async def test_the_catalog_file_is_what_the_migrations_build(migrated: str) -> None:
+    assert await snapshot(migrated) == CATALOG.read_text(), "the migrations changed: run `make catalog`"
+
+
+@pytest.mark.parametrize(("change", "expected"), CHANGES, ids=[change[:50] for change, _ in CHANGES])
+async def test_a_changed_object_is_named(one: Connection, change: str, expected: str) -> None:
+    found = await sentences(one, change)
+    assert any(expected in each for each in found), found
+    # A missing function also lacks its grant, and a missing key its index. Nothing else is reported.
+    assert len(found) <= 2
+
+
+@pytest.mark.parametrize("change", HARMLESS)
+async def test_changes_that_operators_may_make_are_ignored(one: Connection, change: str) -> None:
+    assert await sentences(one, change) == []
+
+
+async def test_a_relay_may_compare_the_schema(copy: str) -> None:
+    async with Database(copy.replace("postgres@", "schema_relay@"), name="drift") as connections:
+        assert await diff_schema(connections) == []
+
+
+async def apply(dsn: str, change: str) -> None:
+    """Changes a database and commits."""
+    async with connected(dsn) as connection:
+        await connection.execute(change.encode())
+
+
+async def test_missing_objects_are_faults_and_added_ones_warnings(copy: str) -> None:
+    clean = relay(copy, "check", "--schema")
+    assert "schema outbox matches the migrations" in clean.stdout
+    await apply(copy, "CREATE INDEX mine ON outbox.job (topic)")
+    added = relay(copy, "check", "--schema")
+    await apply(copy, "DROP INDEX outbox.job_due")
+    gone = relay(copy, "check", "--schema")
+    plain = relay(copy, "check")
+    assert [done.returncode for done in (clean, added, gone, plain)] == [0, 0, 1, 0]
+    assert "index mine is not the relay's" in added.stdout
+    assert "index job_due is missing" in gone.stdout
+    assert "Traceback" not in gone.stdout + gone.stderr

@@ -1,0 +1,125 @@
+"""Other tools can apply the output of `relay migrate --sql`, and leave nothing to migrate."""
+
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
+from psycopg.conninfo import conninfo_to_dict
+from sqlalchemy import MetaData, create_engine, text
+
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
+from relay.local.postgres import find_binaries
+from tests.integration.schema.catalog import catalog
+from tests.integration.schema.rows import connected, value
+from tests.integration.schema.steps import NAMES
+from tests.support.pages import inline_code, snippet
+from tests.support.pages import text as page
+
+
+def script(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Runs the command without configuration and database."""
+    command = [sys.executable, "-m", "relay", "migrate", "--sql", *arguments]
+    return subprocess.run(command, env={"PATH": ""}, capture_output=True, text=True, check=False)
+
+
+@pytest.fixture(scope="module")
+def everything() -> str:
+    """The complete script."""
+    return script().stdout
+
+
+def psql(dsn: str, sql: str) -> subprocess.CompletedProcess[str]:
+    """Applies a script in one transaction."""
+    command = [str(find_binaries() / "psql"), "-X", "-q", "-1", "-v", "ON_ERROR_STOP=1", "-d", dsn]
+    return subprocess.run(command, input=sql, capture_output=True, text=True, check=False)
+
+
+async def assert_as_migrated(dsn: str, copy: str) -> None:
+    """Asserts that nothing is left to migrate, and that the schema equals a migrated one."""
+    assert (await compare(dsn)).verdict == "same"
+    assert await migrate(dsn) == []
+    async with connected(dsn) as scripted, connected(copy) as fresh:
+        assert await catalog(scripted) == await catalog(fresh)
+
+
+async def test_psql_applies_it(new_database: str, copy: str, everything: str) -> None:
+    done = psql(new_database, everything)
+    assert (done.returncode, done.stderr) == (0, "")
+    await assert_as_migrated(new_database, copy)
+
+
+async def test_settings_of_the_role_do_not_affect_the_script(new_database: str, copy: str, everything: str) -> None:
+    async with connected(new_database) as connection:
+        name = new_database.rpartition("/")[2]
+        await connection.execute(f"ALTER DATABASE {name} SET standard_conforming_strings = off".encode())
+        await connection.execute(f"ALTER DATABASE {name} SET escape_string_warning = off".encode())
+    done = psql(new_database, everything)
+    assert (done.returncode, done.stderr) == (0, "")
+    async with connected(new_database) as connection:
+        await connection.execute(f"ALTER DATABASE {name} RESET ALL".encode())
+    await assert_as_migrated(new_database, copy)
+
+
+async def test_alembic_applies_it_and_leaves_it_alone(
+    new_database: str, copy: str, everything: str, tmp_path: Path
+) -> None:
+    parts = conninfo_to_dict(new_database)
+    engine = create_engine(f"postgresql+psycopg://postgres@{parts['host']}:{parts['port']}/{parts['dbname']}")
+    (tmp_path / "outbox.sql").write_text(everything)
+    [include_name] = [code for code in inline_code(page("schema/README.md")) if code.startswith("include_name=")]
+    with engine.begin() as connection:
+        revision: dict[str, Any] = {"__file__": str(tmp_path / "revision.py")}
+        exec(snippet("schema/README.md", "alembic"), revision)  # noqa: S102
+        with Operations.context(MigrationContext.configure(connection)):
+            revision["upgrade"]()
+        options = eval(f"dict({include_name})")  # noqa: S307
+        context = MigrationContext.configure(connection, opts={"include_schemas": True, **options})
+        assert compare_metadata(context, MetaData()) == []
+    engine.dispose()
+    await assert_as_migrated(new_database, copy)
+
+
+async def test_a_second_run_is_refused_and_changes_nothing(new_database: str, copy: str, everything: str) -> None:
+    assert psql(new_database, everything).returncode == 0
+    again = psql(new_database, everything)
+    assert again.returncode != 0
+    assert "migration_pkey" in again.stderr
+    await assert_as_migrated(new_database, copy)
+
+
+async def test_it_continues_after_the_migrations_of_a_database(new_database: str, copy: str) -> None:
+    await migrate(new_database, migrations()[:3])
+    assert psql(new_database, script("--after", "3").stdout).returncode == 0
+    await assert_as_migrated(new_database, copy)
+
+
+async def test_a_script_that_fails_leaves_nothing_behind(new_database: str, everything: str) -> None:
+    assert psql(new_database, everything + "SELECT 1 / 0;").returncode != 0
+    async with connected(new_database) as connection:
+        assert await value(connection, "SELECT to_regnamespace('outbox') IS NULL")
+
+
+async def test_the_owner_of_a_database_may_run_it(new_database: str, everything: str) -> None:
+    with psycopg.connect(new_database, autocommit=True) as connection:
+        connection.execute("CREATE ROLE scripted LOGIN")
+        connection.execute(f"ALTER DATABASE {conninfo_to_dict(new_database)['dbname']} OWNER TO scripted".encode())
+    done = psql(new_database.replace("postgres@", "scripted@"), everything)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_a_script_without_migrations_is_refused() -> None:
+    done = script("--after", str(len(NAMES)))
+    assert (done.returncode, done.stdout) == (4, "")
+    assert done.stderr == f"relay: no migration after {len(NAMES)}: this version's last is {NAMES[-1]}\n"
+
+
+def test_it_contains_no_placeholders_of_migration_tools(everything: str) -> None:
+    assert "${" not in everything
+    assert not text(everything).compile().params

@@ -1,0 +1,402 @@
+"""The alerts fire on what a real replica shows in trouble, and on nothing else; the dashboard shows all of it.
+
+A replica is scraped twice, and promtool is told that each series goes on as it did between the two.
+"""
+
+import asyncio
+import json
+import re
+import subprocess
+import time
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from aiohttp import web as http
+
+from tests.conftest import Connection
+from tests.integration.database.fleets import disagree
+from tests.integration.telemetry.metrics.scrape import Scrape, Web
+from tests.support.pages import ROOT, inline_code, table
+from tests.support.receiver import Arrival, Receiver, status
+from tests.support.replica import Installation
+
+RULES = ROOT / "charts/relay/rules/relay.yaml"
+DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
+MINUTES = 60
+# How Prometheus tells relays apart: neither label alone does.
+RELAY = {"namespace": "shop", "job": "relay"}
+OTHERS = ({"namespace": "shop", "job": "another"}, {"namespace": "bank", "job": "relay"})
+OF_RELAY = "alertname, namespace, job"
+TROUBLE = {
+    "RelayBacklogOld",
+    "RelayBreakerOpen",
+    "RelayDeadLettersGrowing",
+    "RelayDestinationPaused",
+    "RelayLanesBlocked",
+    "RelayLeasesLost",
+    "RelayOrphanedJobs",
+    "RelayReplicasDisagree",
+    "RelayUnroutedGrowing",
+    "RelayVacuumHeldBack",
+}
+
+
+def alerts() -> dict[str, dict[str, Any]]:
+    """The rules by their names."""
+    [group] = yaml.safe_load(RULES.read_text())["groups"]
+    return {rule["alert"]: rule for rule in group["rules"]}
+
+
+@dataclass(frozen=True)
+class Course:
+    """Two scrapes, and the seconds between them."""
+
+    first: Scrape
+    second: Scrape
+    seconds: float
+
+    def series(self, goes_on: Callable[[str], bool], relay: Mapping[str, str] = RELAY) -> list[dict[str, str]]:
+        """Each series from the second scrape on, a value a minute; at a standstill unless its name `goes_on`.
+
+        `relay` holds the labels by which Prometheus knows the relay.
+        """
+        found = []
+        for (name, labels), value in self.second.series.items():
+            before = self.first.series.get((name, labels), 0.0)
+            growth = (value - before) / self.seconds * 60 if goes_on(name) else 0.0
+            found.append(_series(name, {**dict(labels), **relay}, f"{value:.6f}{growth:+.6f}x{MINUTES}"))
+        return found
+
+    def at_rest(self, relay: Mapping[str, str]) -> list[dict[str, str]]:
+        """A relay with the same destinations, each configured and paused, that has nothing to do and no trouble."""
+        found = [
+            _series(name, {**dict(labels), **relay}, f"{int(name == 'relay_build_info')}x{MINUTES}")
+            for name, labels in self.second.series
+            if name not in ("relay_destination_paused", "relay_slots_limit")
+        ]
+        for destination in {dict(labels).get("destination") for _, labels in self.second.series} - {None}:
+            for name, value in (("relay_destination_paused", 1), ("relay_slots_limit", 64)):
+                found.append(_series(name, {"destination": str(destination), **relay}, f"{value}x{MINUTES}"))
+        return found
+
+
+def _series(name: str, labels: Mapping[str, str], values: str) -> dict[str, str]:
+    text = ", ".join(f'{key}="{each}"' for key, each in sorted({"instance": "one", **labels}.items()))
+    return {"series": f"{name}{{{text}}}", "values": values}
+
+
+async def course(web: Web, enough: Callable[[Scrape], bool], first: Scrape, since_s: float) -> Course:
+    """From `first`, taken at `since_s` (monotonic), to the next scrape that satisfies `enough`."""
+    second = await web.scraped(enough)
+    return Course(first, second, time.monotonic() - since_s)
+
+
+async def finds(folder: Path, series: list[dict[str, str]], expected: Mapping[str, Collection[str]]) -> str:
+    """What promtool has against each expression having, after an hour, 1 for these labels; nothing when it agrees."""
+    file = folder / "test.yaml"
+    test = {
+        "interval": "1m",
+        "input_series": series,
+        "promql_expr_test": [
+            {
+                "expr": expression,
+                "eval_time": f"{MINUTES}m",
+                "exp_samples": [{"labels": each, "value": 1} for each in sorted(labels)],
+            }
+            for expression, labels in expected.items()
+        ],
+    }
+    with file.open("w") as out:
+        yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}, out)
+    done = await asyncio.to_thread(
+        subprocess.run, ["promtool", "test", "rules", str(file)], capture_output=True, text=True, check=False
+    )
+    return "" if done.returncode == 0 else done.stdout + done.stderr
+
+
+def alerting(among: str = ".+", by: str = "alertname") -> str:
+    """The alerts of these names that fire, by one of their labels."""
+    return f'group by ({by}) (ALERTS{{alertstate="firing", alertname=~"{among}"}})'
+
+
+async def firing(folder: Path, series: list[dict[str, str]], expected: set[str], among: str = ".+") -> str:
+    """What promtool has against `expected` being the alerts that fire after an hour; nothing when it agrees."""
+    return await finds(folder, series, {alerting(among): [f'{{alertname="{name}"}}' for name in expected]})
+
+
+def of_relays(alerts: Collection[str], relays: Collection[Mapping[str, str]]) -> list[str]:
+    """These alerts of each of these relays, as `alerting` by OF_RELAY has them."""
+    return [
+        f'{{alertname="{alert}", namespace="{each["namespace"]}", job="{each["job"]}"}}'
+        for alert in alerts
+        for each in relays
+    ]
+
+
+def panels(**chosen: str) -> list[str]:
+    """Every expression of the dashboard, with what Grafana puts in the place of its variables."""
+    dashboard = json.loads(DASHBOARD.read_text())
+    values = {
+        each["name"]: chosen.get(each["name"], each.get("allValue", "")) for each in dashboard["templating"]["list"]
+    }
+    found = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
+    for name, value in values.items():
+        found = [each.replace(f"${name}", value) for each in found]
+    return [each.replace("$__rate_interval", "5m") for each in found]
+
+
+def test_promtool_accepts_the_rules() -> None:
+    done = subprocess.run(["promtool", "check", "rules", str(RULES)], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_every_alert_is_tested_here() -> None:
+    assert alerts().keys() == TROUBLE | {
+        "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
+        "RelayPollingOnly", "RelayReplicaAbsent",
+    }  # fmt: skip
+
+
+def test_the_operators_page_lists_exactly_the_alerts() -> None:
+    rows = [(*inline_code(row[0]), row[1]) for row in table("docs/operate/alerts.md", "alert")]
+    assert rows == [(name, rule["labels"]["severity"]) for name, rule in alerts().items()]
+
+
+def test_every_rule_keeps_the_labels_of_its_relay() -> None:
+    for name, rule in alerts().items():
+        groupings = re.findall(
+            r"(\b(?:sum|max|min|avg|count|group)|\bon|\bignoring|\bwithout)( (?:by )?\([^)]*\)|\()", rule["expr"]
+        )
+        assert groupings, f"{name}: {rule['expr']}"
+        kept = [how for _, how in groupings if re.fullmatch(r" (?:by )?\(namespace, job\b[^)]*\)", how)]
+        assert len(kept) == len(groupings), f"{name}: {rule['expr']}"
+
+
+async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
+    assert await firing(tmp_path, [], {"RelayReplicaAbsent"}) == ""
+
+
+@pytest.mark.parametrize(
+    ("counter", "alert"),
+    [("relay_lanes_healed_total", "RelayLaneHealed"), ("relay_events_lost_total", "RelayEventsLost")],
+)
+async def test_one_fault_makes_its_alert_fire(tmp_path: Path, counter: str, alert: str) -> None:
+    counted = {"series": f'{counter}{{instance="one"}}', "values": f"0x{MINUTES - 10} 1x10"}
+    assert await firing(tmp_path, [counted], {alert}, among=alert) == ""
+
+
+@pytest.fixture
+async def replica(installation: Installation, web: Web, receiver: Receiver) -> None:
+    """One replica with destinations of all kinds, and nothing wrong yet. It answers where `web` asks."""
+    assert installation.environment["RELAY_WEB_PORT"] == str(web.port)
+    installation.configure(
+        {
+            "shop": {"url": receiver.url("/shop"), "topics": ["order.*"]},
+            "slow": {"url": receiver.url("/slow"), "max_in_flight": 1},
+            "refusing": {"url": receiver.url("/refusing"), "permanent_statuses": [400]},
+            "broken": {"url": receiver.url("/broken")},
+            "closed": {"url": receiver.url("/closed")},
+        },
+        retention={"sweep_s": 0.25},
+    )
+    assert (await installation.command("sync")).code == 0
+    await installation.start()
+
+
+async def insert(connection: Connection, destination: str | None, jobs: int = 1, entity: str | None = None) -> None:
+    """Due jobs of a topic that only `shop` would get."""
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+        " SELECT 'unheard', %s, %s, '{}' FROM generate_series(1, %s)",
+        (destination, entity, jobs),
+    )
+
+
+@pytest.mark.usefixtures("replica")
+async def test_a_replica_at_work_makes_no_alert_fire(tmp_path: Path, web: Web, connection: Connection) -> None:
+    first, since_s = await web.scraped(lambda s: "relay_backlog_due" in s.names), time.monotonic()
+    await insert(connection, "shop", 20)
+    seen = await course(web, lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 20, first, since_s)
+    assert await firing(tmp_path, seen.series(lambda name: name.endswith("_total")), set()) == ""
+
+
+@pytest.fixture
+async def troubled(
+    replica: None, installation: Installation, web: Web, receiver: Receiver, connection: Connection, database: str
+) -> Course:
+    """What a replica shows with every trouble at once."""
+    assert replica is None
+    late, never = asyncio.Event(), asyncio.Event()
+
+    async def answer(arrival: Arrival) -> http.StreamResponse:
+        if arrival.path == "/slow":
+            first = arrival.key == next(each.key for each in receiver.arrivals if each.path == "/slow")
+            await (late if first else never).wait()
+        return await status({"/refusing": 400, "/broken": 500}.get(arrival.path, 204))(arrival)
+
+    receiver.answer = answer
+    await installation.command("pause", "closed", "--why", "a test")
+    await insert(connection, "slow", 3)
+    await insert(connection, "refusing", 2, entity="e")
+    await insert(connection, "broken", 30)
+    await insert(connection, "nobody")
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('elsewhere')")
+    await insert(connection, "elsewhere")
+    await disagree(connection, "closed")
+    async with await type(connection).connect(database) as idle:
+        await idle.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        await idle.execute("SELECT 1 FROM outbox.job")
+        first = await web.scraped(
+            lambda s: (
+                max(s.value("relay_breaker_state", destination="broken", reason=r) for r in ("open", "half_open")) > 0
+                and s.value("relay_lanes_blocked", destination="refusing", reason="dead") == 1
+                and s.value("relay_vacuum_held_seconds") > 0
+                and s.value("relay_backlog_age_seconds", destination="slow") > 0
+                and s.value("relay_slots_used", destination="slow") == 1
+                and s.value("relay_destination_paused", destination="closed") == 1
+                and s.value("relay_destination_disagreement", destination="closed") == 1
+            )
+        )
+        since_s = time.monotonic()
+        await connection.execute(
+            "UPDATE outbox.job SET locked_by = 'thief' WHERE destination = 'slow' AND status = 'running'"
+        )
+        late.set()
+        await insert(connection, "refusing")
+        await insert(connection, None)
+        return await course(
+            web,
+            lambda s: (
+                s.value("relay_jobs_fenced_total", destination="slow") == 1
+                and s.value("relay_jobs_dead_total", destination="refusing") == 2
+                and s.value("relay_jobs_unrouted") == 1
+                and s.value("relay_vacuum_held_seconds") > first.value("relay_vacuum_held_seconds") + 1
+            ),
+            first,
+            since_s,
+        )
+
+
+async def test_each_trouble_makes_its_alert_fire(tmp_path: Path, troubled: Course) -> None:
+    expected = {
+        alerting("|".join(TROUBLE)): [f'{{alertname="{name}"}}' for name in TROUBLE],
+        # A destination that no replica has, and one that nobody registered.
+        alerting("RelayOrphanedJobs", by="destination"): ['{destination="elsewhere"}', '{destination="nobody"}'],
+    }
+    assert await finds(tmp_path, troubled.series(lambda _: True), expected) == ""
+
+
+async def test_in_trouble_no_panel_of_the_dashboard_is_empty(tmp_path: Path, troubled: Course) -> None:
+    shown = {f"group({each})": ["{}"] for each in panels()}
+    assert len(shown) > 30
+    assert await finds(tmp_path, troubled.series(lambda _: True), shown) == ""
+
+
+async def test_relays_at_rest_hide_no_alert_of_another(tmp_path: Path, troubled: Course) -> None:
+    expected = of_relays(TROUBLE, [RELAY]) + of_relays({"RelayDestinationPaused"}, OTHERS)
+    series = troubled.series(lambda _: True) + [each for other in OTHERS for each in troubled.at_rest(other)]
+    assert await finds(tmp_path, series, {alerting("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+
+
+async def test_each_relay_in_trouble_has_its_own_alerts(tmp_path: Path, troubled: Course) -> None:
+    series = [each for relay in (RELAY, *OTHERS) for each in troubled.series(lambda _: True, relay)]
+    expected = of_relays(TROUBLE, [RELAY, *OTHERS])
+    assert await finds(tmp_path, series, {alerting("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+
+
+@pytest.mark.parametrize("other", OTHERS)
+async def test_a_relay_that_is_absent_is_missed_beside_another(tmp_path: Path, other: dict[str, str]) -> None:
+    here = _series("relay_build_info", other, f"1x{MINUTES}")
+    gone = _series("relay_build_info", RELAY, "1x40 stale")
+    expected = of_relays({"RelayReplicaAbsent"}, [RELAY])
+    assert await finds(tmp_path, [here, gone], {alerting(by=OF_RELAY): expected}) == ""
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["relay_loop_behind_seconds", "relay_config_outdated", "relay_lanes_healed_total", "relay_events_lost_total"],
+)
+async def test_the_other_alerts_keep_their_relay_too(tmp_path: Path, name: str) -> None:
+    relays = (RELAY, *OTHERS)
+    series = [_series("relay_build_info", each, f"1x{MINUTES}") for each in relays]
+    series += [_series(name, {**each, "loop": "claim"}, f"0+60x{MINUTES}") for each in relays]
+    expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
+    assert await finds(tmp_path, series, {alerting(by="namespace, job"): expected}) == ""
+
+
+async def test_a_panel_shows_each_relay_apart(tmp_path: Path, troubled: Course) -> None:
+    relays = (RELAY, *OTHERS)
+    series = [each for relay in relays for each in troubled.series(lambda _: True, relay)]
+    expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
+    assert await finds(tmp_path, series, {f"group by (namespace, job) ({each})": expected for each in panels()}) == ""
+
+
+async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: Course) -> None:
+    relay = {*panels(namespace="nothing"), *panels(job="nothing")}
+    destination = {*panels(destination="nothing")} - {*panels()}
+    assert len(relay) == 2 * len({*panels()})
+    assert len(destination) > 20
+    nothing: dict[str, list[str]] = {each: [] for each in relay | destination}
+    assert await finds(tmp_path, troubled.series(lambda _: True), nothing) == ""
+
+
+@pytest.mark.usefixtures("replica")
+async def test_unrouted_jobs_beyond_the_cap_keep_the_alert_firing(
+    tmp_path: Path, web: Web, connection: Connection
+) -> None:
+    first, since_s = await web.scrape(), time.monotonic()
+    await insert(connection, None, 5_001)
+    seen = await course(web, lambda s: s.series.get(("relay_jobs_unrouted", frozenset())) == 5_000, first, since_s)
+    assert await firing(tmp_path, seen.series(lambda _: False), {"RelayUnroutedGrowing"}) == ""
+
+
+@pytest.mark.usefixtures("replica")
+async def test_a_refused_configuration_makes_its_alert_fire(
+    tmp_path: Path, installation: Installation, web: Web
+) -> None:
+    first, since_s = await web.scraped(lambda s: s.value("relay_config_outdated") == 0), time.monotonic()
+    installation.configure({"shop": {"url": "not a URL"}})
+    seen = await course(web, lambda s: s.value("relay_config_outdated") == 1, first, since_s)
+    expected = {"RelayConfigurationRefused"}
+    assert await firing(tmp_path, seen.series(lambda _: False), expected, among="RelayConfigurationRefused") == ""
+
+
+async def test_a_replica_that_hears_nothing_makes_its_alert_fire(
+    tmp_path: Path, installation: Installation, web: Web
+) -> None:
+    deaf = {"dsn": installation.dsn, "listen_dsn": "postgresql://relay@127.0.0.1:1/app"}
+    installation.configure({"shop": {"url": "http://127.0.0.1:1/"}}, database=deaf)
+    replica = await installation.start()
+    assert "127.0.0.1" in (await replica.event("listen_away"))["why"]
+    first, since_s = await web.scrape(), time.monotonic()
+    seen = await course(web, lambda s: s.value("relay_listen_failures_total") >= 3, first, since_s)
+    assert seen.second.value("relay_listen_connected") == 0
+    assert len(replica.logged("listen_away")) == 1
+    assert await firing(tmp_path, seen.series(lambda _: False), {"RelayPollingOnly"}, among="RelayPollingOnly") == ""
+
+
+async def test_a_clock_that_differs_makes_its_alert_fire(tmp_path: Path, installation: Installation, web: Web) -> None:
+    (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() + 600\n")
+    installation.environment["PYTHONPATH"] += f":{tmp_path}"
+    installation.configure({"shop": {"url": "http://127.0.0.1:1/"}})
+    replica = await installation.start()
+    assert 599 < (await replica.event("clock_differs"))["ahead_of_database_s"] < 601
+    first, since_s = await web.scrape(), time.monotonic()
+    seen = await course(web, lambda s: s.value("relay_clock_offset_seconds") > 599, first, since_s)
+    assert await firing(tmp_path, seen.series(lambda _: False), {"RelayClockDiffers"}, among="RelayClockDiffers") == ""
+
+
+@pytest.mark.usefixtures("replica")
+async def test_a_loop_that_cannot_get_on_makes_its_alert_fire(tmp_path: Path, web: Web, connection: Connection) -> None:
+    first = await web.scraped(lambda s: "relay_backlog_due" in s.names)
+    async with connection.transaction():
+        await connection.execute("LOCK TABLE outbox.attempt IN ACCESS EXCLUSIVE MODE")
+        first = await web.scraped(lambda s: s.value("relay_loop_behind_seconds", loop="retain") > 0.5)
+        since_s = time.monotonic()
+        seen = await course(web, lambda s: s.value("relay_loop_behind_seconds", loop="retain") > 1.5, first, since_s)
+    growing = seen.series(lambda name: name == "relay_loop_behind_seconds")
+    assert await firing(tmp_path, growing, {"RelayNoProgress"}) == ""

@@ -1,0 +1,192 @@
+"""The metrics count what happened, in a format that promtool accepts."""
+
+import asyncio
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+from aiohttp import web as http
+
+from relay.telemetry import prometheus
+from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
+from relay.telemetry.series import Series
+from tests.conftest import Connection
+from tests.integration.telemetry.metrics.replica import at_rest
+from tests.integration.telemetry.metrics.scrape import Scrape, Web
+from tests.support.receiver import Arrival, Receiver
+from tests.support.replica import Installation
+from tests.support.table import until
+
+
+def prometheus_name(name: str, unit: str, kind: str) -> str:
+    """Returns the name of an instrument in Prometheus."""
+    seconds = "_seconds" if unit == "s" else ""
+    return name.replace(".", "_") + seconds + ("_total" if kind == "counter" else "")
+
+
+async def by_topic(arrival: Arrival) -> http.Response:
+    """Respond with 400 to the topic `refused`, with 500 to the first attempt of `once`, and else with 200."""
+    topic = arrival.headers["Relay-Topic"]
+    if topic == "refused":
+        return http.Response(status=400)
+    if topic == "once" and arrival.headers["Relay-Attempt"] == "1":
+        return http.Response(status=500)
+    return http.Response(status=200)
+
+
+async def test_delivered_retried_and_dead_jobs_are_counted_once(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    receiver.answer = by_topic
+    installation.configure({"shop": {"url": receiver.url(), "permanent_statuses": [400]}})
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload)"
+        " SELECT topic, 'shop', '{}' FROM unnest('{fine,fine,fine,once,once,refused}'::text[]) topic"
+    )
+    await installation.start()
+    scrape = await web.scraped(
+        lambda s: (
+            s.value("relay_jobs_delivered_total", destination="shop") == 5
+            and s.value("relay_jobs_dead_total", destination="shop") == 1
+        )
+    )
+    assert scrape.value("relay_jobs_claimed_total", destination="shop") == 8
+    assert scrape.value("relay_jobs_retried_total", destination="shop") == 2
+    assert scrape.value("relay_attempts_failed_total", destination="shop", error_class="status") == 3
+    assert scrape.value("relay_attempts_failed_total", destination="shop", error_class="connect") == 0
+    assert scrape.value("relay_attempt_duration_seconds_count", destination="shop") == 8
+    assert scrape.value("relay_delivery_latency_seconds_count", destination="shop") == 5
+    assert scrape.value("relay_claim_size_sum") == 8
+    assert scrape.value("relay_settle_size_sum") == 8
+    for statement in ("claim", "settle"):
+        executed = scrape.value(f"relay_{statement}_size_count")
+        assert executed >= 1
+        assert scrape.value(f"relay_{statement}_duration_seconds_count") == executed
+        assert scrape.value(f"relay_{statement}_duration_seconds_sum") > 0
+
+
+async def test_latency_is_measured_from_the_insert(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+    await connection.execute("UPDATE outbox.job SET created_at = now() - interval '10 min'")
+    await installation.start()
+    scrape = await web.scraped(lambda s: s.value("relay_delivery_latency_seconds_count", destination="shop") == 1)
+    assert 600 <= scrape.value("relay_delivery_latency_seconds_sum", destination="shop") < 700
+    assert scrape.value("relay_delivery_latency_seconds_bucket", destination="shop", le="300.0") == 0
+    assert scrape.value("relay_attempt_duration_seconds_sum", destination="shop") < 60
+
+
+async def test_reclaims_and_refused_outcomes_are_counted(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    answering = asyncio.Event()
+
+    async def refuse_the_first(arrival: Arrival) -> http.Response:
+        await answering.wait()
+        return http.Response(status=503 if arrival.headers["Relay-Attempt"] == "1" else 204)
+
+    receiver.answer = refuse_the_first
+    installation.configure({"shop": {"url": receiver.url()}})
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+    await installation.start()
+    await receiver.wait_arrived(1)
+    await connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 s' WHERE status = 'running'")
+    # A new configuration ends the long pause after a sweep that found no running job.
+    installation.configure({"shop": {"url": receiver.url()}}, retention={"sweep_s": 0.4})
+    scrape = await web.scraped(lambda s: s.value("relay_jobs_reclaimed_total", destination="shop") == 1)
+    assert scrape.value("relay_attempts_failed_total", destination="shop", error_class="lease_expired") == 1
+    # The job is claimed again, but the replica first waits for the open request.
+    await until(connection, "SELECT status = 'running' AND claims = 2 FROM outbox.job")
+    answering.set()
+    await web.scraped(lambda s: s.value("relay_jobs_fenced_total", destination="shop") == 1)
+    await web.scraped(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 1)
+
+
+async def test_a_lost_lease_is_counted_when_it_is_renewed(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    async def never(_arrival: Arrival) -> http.Response:
+        await asyncio.Event().wait()
+        raise AssertionError
+
+    receiver.answer = never
+    # The shortest lease with which an attempt can still be in flight at its renewal, after a third of the lease.
+    installation.configure(
+        {"shop": {"url": receiver.url(), "deadline_s": 3.9}},
+        replica={"lease_s": 9},
+        defaults={"deadline_s": 3.9},
+    )
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+    await installation.start()
+    await receiver.wait_arrived(1)
+    assert (await web.scrape()).value("relay_leases_lost_total") == 0
+    await connection.execute("UPDATE outbox.job SET locked_by = 'another' WHERE status = 'running'")
+    await web.scraped(lambda s: s.value("relay_leases_lost_total") == 1)
+
+
+async def test_the_gauges_of_the_connection_pool_are_correct(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, database={"pool_size": 3})
+    await installation.start()
+    idle = await web.scraped(lambda s: s.value("relay_pool_idle") > 0 and s.value("relay_pool_waiting") == 0)
+    assert idle.value("relay_pool_limit") == 3
+    assert idle.value("relay_pool_idle") <= idle.value("relay_pool_connections") <= 3
+    async with connection.transaction():
+        await connection.execute("LOCK TABLE outbox.job, outbox.attempt IN ACCESS EXCLUSIVE MODE")
+        await web.scraped(
+            lambda s: (
+                s.value("relay_pool_connections") == 3
+                and s.value("relay_pool_idle") == 0
+                and s.value("relay_pool_waiting") > 0
+            )
+        )
+
+
+async def test_the_gauges_of_slots_and_the_breaker_are_correct(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    answering = asyncio.Event()
+
+    async def wait(_arrival: Arrival) -> http.Response:
+        await answering.wait()
+        return http.Response(status=503, headers={"Retry-After": "1000"})
+
+    receiver.answer = wait
+    installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 5}})
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', 'shop', '{}' FROM generate_series(1, 3)"
+    )
+    await installation.start()
+    await receiver.wait_arrived(3)
+    scrape = await web.scrape()
+    assert scrape.value("relay_slots_used", destination="shop") == 3
+    assert scrape.value("relay_slots_limit", destination="shop") == 5
+    assert scrape.value("relay_breaker_state", destination="shop", reason="held") == 0
+    answering.set()
+    await web.scraped(lambda s: s.value("relay_breaker_state", destination="shop", reason="held") == 1)
+
+
+async def test_promtool_accepts_the_page_and_it_has_every_metric(
+    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    await installation.command("sync")
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+    await installation.start()
+    scrape = await web.scraped(lambda s: "relay_backlog_due" in s.names)
+    done = await asyncio.to_thread(
+        subprocess.run, ["promtool", "check", "metrics"], input=scrape.text.encode(), capture_output=True, check=False
+    )
+    assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
+    listed = {name for line in scrape.text.splitlines() if line.startswith("# TYPE") for name in [line.split()[2]]}
+    assert listed == {prometheus_name(each.name, each.unit, each.kind) for each in (*INSTRUMENTS, *DISTRIBUTIONS)}
+
+
+def test_concurrent_scrapes_have_each_series_once() -> None:
+    series = Series(at_rest(), 500)
+    with ThreadPoolExecutor(8) as threads:
+        scrapes = [Scrape(text.decode()) for text in threads.map(lambda _: prometheus.text(series), range(64))]
+    assert {len(scrape.series) for scrape in scrapes} == {len(scrapes[0].series)}
+    assert scrapes[0].value("relay_jobs_delivered_total", destination="shop") == 0

@@ -1,0 +1,30 @@
+"""docs/reference/metrics.md matches the code."""
+
+from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
+from tests.integration.telemetry.metrics.test_counts import prometheus_name
+from tests.support.pages import inline_code, table
+
+PAGE = "docs/reference/metrics.md"
+
+
+def test_the_page_lists_exactly_the_metrics_of_the_code() -> None:
+    rows = [[inline_code(cell) or cell for cell in row[:-1]] for row in table(PAGE, "metric")]
+    assert rows == [
+        [
+            [each.name],
+            [prometheus_name(each.name, each.unit, each.kind)],
+            each.kind,
+            [each.unit] if each.unit else "–",
+            [*each.labels] or "–",
+        ]
+        for each in (*INSTRUMENTS, *DISTRIBUTIONS)
+    ]
+
+
+def test_the_page_has_the_descriptions_of_the_code() -> None:
+    assert [row[-1] for row in table(PAGE, "metric")] == [each.meaning for each in (*INSTRUMENTS, *DISTRIBUTIONS)]
+
+
+def test_no_label_is_an_id_a_key_or_a_url() -> None:
+    labels = {label for each in (*INSTRUMENTS, *DISTRIBUTIONS) for label in each.labels}
+    assert labels == {"destination", "error_class", "loop", "reason", "version"}

@@ -1,0 +1,340 @@
+"""The sampled gauges are correct, shared by all replicas, and cheap."""
+
+import asyncio
+import random
+import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.database.statements import SQL
+from relay.database.store.clock import Clock
+from relay.local.sandbox import Sandbox
+from relay.maintenance import gauges as sample
+from relay.maintenance.gauges import Sampler
+from relay.telemetry.instruments import REASONS
+from relay.telemetry.tally import Tally
+from tests.conftest import Connection
+from tests.integration.telemetry.metrics.scrape import Web
+from tests.stress.failover.standby import pair
+from tests.support.postgres import free_port
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+
+Taken = Counter[tuple[str, str, str]]
+
+
+@pytest.fixture
+async def connections(database: str) -> AsyncIterator[list[Database]]:
+    """The pools of three replicas."""
+    async with AsyncExitStack() as stack:
+        yield [
+            await stack.enter_async_context(Database(database, name=f"relay {number}-00000000")) for number in range(3)
+        ]
+
+
+def sampler(database: Database, every_s: float = 3600.0) -> Sampler:
+    """Returns a sampler whose samples are valid for an hour."""
+    return Sampler(database, Tally([]), locked_by="first", clock=Clock(), every_s=every_s, rng=random.Random(1))
+
+
+async def taken(database: Database) -> Taken:
+    """Returns a new sample by name, destination and reason; missing values are 0."""
+    one = sampler(database, every_s=0.0)
+    await one.step()
+    return Counter({(each.name, each.destination, each.reason): each.value for each in one.gauges})
+
+
+async def insert(connection: Connection, rows: str) -> None:
+    """Inserts jobs in any state, without triggers."""
+    async with connection.transaction():
+        await connection.execute("SET LOCAL session_replication_role = replica")
+        await connection.execute(
+            b"INSERT INTO outbox.job (destination, topic, payload, claims, attempts, entity_key, status, holds_lane,"
+            b" run_at, finished_at, created_at) VALUES " + rows.encode()
+        )
+
+
+AN_HOUR_AGO = "now() - interval '1 h'"
+TOMORROW = "now() + interval '1 d'"
+# A running VACUUM, which looks like a transaction that holds back vacuum.
+VACUUMING = """
+SELECT 1
+  FROM pg_stat_progress_vacuum v
+  JOIN pg_stat_activity a USING (pid)
+ WHERE v.relid = 'public.large'::regclass AND a.backend_xmin IS NOT NULL
+"""
+
+
+async def test_the_backlog_is_counted_for_each_destination(connection: Connection, connections: list[Database]) -> None:
+    await insert(
+        connection,
+        f"""('a', 't', '{{}}', 0, 0, NULL, 'pending', true, now(), NULL, {AN_HOUR_AGO}),
+            ('a', 't', '{{}}', 0, 0, NULL, 'pending', true, now(), NULL, now()),
+            ('a', 't', '{{}}', 1, 1, NULL, 'pending', true, now() + interval '1 d', NULL, now()),
+            ('b', 't', '{{}}', 1, 1, NULL, 'dead', false, now(), now(), now())""",
+    )
+    gauges = await taken(connections[0])
+    assert gauges["relay.backlog.due", "a", ""] == 2
+    assert 3600 <= gauges["relay.backlog.age", "a", ""] < 3700
+    assert gauges["relay.backlog.later", "a", ""] == 1
+    assert gauges["relay.dead.letters", "b", ""] == 1
+    assert gauges["relay.backlog.due", "b", ""] == 0
+
+
+@pytest.mark.parametrize(
+    ("reason", "holder"),
+    [
+        ("dead", f"('a', 't', '{{}}', 1, 1, 'e', 'dead', true, now(), now(), {AN_HOUR_AGO})"),
+        ("backoff", f"('a', 't', '{{}}', 1, 1, 'e', 'pending', true, {TOMORROW}, NULL, {AN_HOUR_AGO})"),
+        ("scheduled", f"('a', 't', '{{}}', 0, 0, 'e', 'pending', true, {TOMORROW}, NULL, {AN_HOUR_AGO})"),
+        ("paused", f"('a', 't', '{{}}', 0, 0, 'e', 'pending', true, now(), NULL, {AN_HOUR_AGO})"),
+    ],
+)
+async def test_a_blocked_lane_is_counted_by_reason(
+    connection: Connection, connections: list[Database], reason: str, holder: str
+) -> None:
+    behind = "('a', 't', '{}', 0, 0, 'e', 'blocked', true, now(), NULL, now())"
+    alone = f"('a', 't', '{{}}', 1, 1, 'alone', 'pending', true, {TOMORROW}, NULL, now())"
+    await insert(connection, ", ".join([holder, behind, behind, alone]))
+    if reason == "paused":
+        await connection.execute(
+            "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
+        )
+    gauges = await taken(connections[0])
+    lanes = {key[2]: value for key, value in gauges.items() if key[:2] == ("relay.lanes.blocked", "a")}
+    assert lanes == {reason: 1}
+    assert gauges["relay.lanes.waiting", "a", reason] == 2
+    assert gauges["relay.backlog.blocked", "a", ""] == 2
+    assert 3600 <= gauges["relay.lanes.age", "a", reason] < 3700
+    assert gauges["relay.destination.paused", "a", ""] == (reason == "paused")
+
+
+async def test_a_lane_with_a_scheduled_job_has_the_age_0(connection: Connection, connections: list[Database]) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload, run_at)"
+        " VALUES ('a', 't', 'e', '{}', now() + interval '1 d'), ('a', 't', 'e', '{}', now())"
+    )
+    gauges = await taken(connections[0])
+    assert gauges["relay.lanes.blocked", "a", "scheduled"] == gauges["relay.lanes.waiting", "a", "scheduled"] == 1
+    assert gauges["relay.lanes.age", "a", "scheduled"] == 0
+
+
+async def test_a_lane_whose_holder_is_due_is_not_blocked(connection: Connection, connections: list[Database]) -> None:
+    await insert(
+        connection,
+        """('a', 't', '{}', 0, 0, 'e', 'pending', true, now(), NULL, now()),
+           ('a', 't', '{}', 0, 0, 'e', 'blocked', true, now(), NULL, now())""",
+    )
+    gauges = await taken(connections[0])
+    assert [gauges["relay.lanes.blocked", "a", reason] for reason in REASONS] == [0, 0, 0, 0]
+
+
+async def test_unrouted_and_orphaned_jobs_are_counted(connection: Connection, connections: list[Database]) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name, retired_at) VALUES ('kept', NULL), ('left', now())")
+    await insert(
+        connection,
+        """('kept', 't', '{}', 0, 0, NULL, 'pending', true, now(), NULL, now()),
+           ('left', 't', '{}', 0, 0, NULL, 'pending', true, now(), NULL, now()),
+           ('never', 't', '{}', 0, 0, NULL, 'pending', true, now(), NULL, now()),
+           (NULL, 't', '{}', 0, 0, NULL, 'unrouted', true, now(), NULL, now())""",
+    )
+    gauges = await taken(connections[0])
+    orphaned = {key[1]: value for key, value in gauges.items() if key[0] == "relay.jobs.orphaned"}
+    assert orphaned == {"left": 1, "never": 1}
+    assert gauges["relay.jobs.unrouted", "", ""] == 1
+
+
+async def test_a_sample_has_at_most_100_unregistered_destinations(
+    connection: Connection, connections: list[Database]
+) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('zebra')")
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) SELECT 'a' || n, 't', '{}' FROM generate_series(1, 150) n"
+    )
+    await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('zebra', 't', '{}')")
+    gauges = await taken(connections[0])
+    assert len({destination for _, destination, _ in gauges if destination.startswith("a")}) == 100
+    assert gauges["relay.backlog.due", "zebra", ""] == 1
+
+
+async def test_idle_destinations_are_not_in_the_sample(connection: Connection, connections: list[Database]) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.destination (name) SELECT 'idle-' || n FROM generate_series(1, 3000) n"
+    )
+    gauges = await taken(connections[0])
+    assert {destination for _, destination, _ in gauges} == {""}
+
+
+@pytest.mark.parametrize(("registered", "cap"), [(0, 5_000), (8, 5_000), (9, 4_444), (400, 100), (4_000, 100)])
+def test_the_limit_of_counted_jobs_depends_on_the_destinations(registered: int, cap: int) -> None:
+    assert sample.cap_of_each(registered) == cap
+
+
+async def test_dead_rows_of_the_job_table_are_counted(connection: Connection, connections: list[Database]) -> None:
+    await connection.execute("INSERT INTO outbox.job (topic, payload) SELECT 't', '{}' FROM generate_series(1, 30)")
+    before = (await taken(connections[0]))["relay.table.dead_rows", "", ""]
+    await connection.execute("UPDATE outbox.job SET priority = 2")
+    await connection.execute("SELECT pg_stat_force_next_flush()")
+    assert (await taken(connections[0]))["relay.table.dead_rows", "", ""] >= before + 30
+
+
+async def test_an_open_transaction_holds_back_vacuum(
+    connection: Connection, connections: list[Database], database: str
+) -> None:
+    assert (await taken(connections[0]))["relay.vacuum.held", "", ""] == 0
+    async with await type(connection).connect(database) as other:
+        await other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        await other.execute("SELECT 1 FROM outbox.job")
+        await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
+        gauges = await taken(connections[0])
+    assert gauges["relay.vacuum.held", "", ""] > 0
+    assert gauges["relay.vacuum.horizon", "", ""] >= 1
+
+
+async def test_a_standby_with_feedback_holds_back_vacuum() -> None:
+    with pair(synchronous=False) as servers:
+        await migrate(dsn := servers.primary.create_database("followed"))
+        with psycopg.connect(servers.standby.dsn(), autocommit=True) as standby:
+            standby.execute("ALTER SYSTEM SET hot_standby_feedback = on")
+            standby.execute("ALTER SYSTEM SET wal_receiver_status_interval = '1s'")
+            standby.execute("SELECT pg_reload_conf()")
+            with standby.transaction():
+                standby.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+                standby.execute("SELECT 1 FROM pg_class")
+                async with Database(dsn, name="relay 1-00000000") as database, asyncio.timeout(30):
+                    while not (await taken(database))["relay.vacuum.horizon", "", ""]:
+                        await asyncio.sleep(0.05)
+
+
+async def test_a_running_vacuum_does_not_hold_back_vacuum(
+    connection: Connection, connections: list[Database], database: str
+) -> None:
+    await connection.execute("CREATE TABLE public.large AS SELECT repeat('x', 2000) FROM generate_series(1, 2000)")
+    try:
+        async with await type(connection).connect(database, autocommit=True) as other:
+            await other.execute("SET vacuum_cost_delay = '100ms'")
+            await other.execute("SET vacuum_cost_limit = 1")
+            vacuum = asyncio.create_task(other.execute("VACUUM public.large"))
+            while not await (await connection.execute(VACUUMING)).fetchone():
+                await asyncio.sleep(0.02)
+            gauges = await taken(connections[0])
+            assert await (await connection.execute(VACUUMING)).fetchone(), "it ended too soon"
+            other.cancel()
+            await asyncio.wait([vacuum])
+    finally:
+        await connection.execute("DROP TABLE public.large")
+    assert (gauges["relay.vacuum.held", "", ""], gauges["relay.vacuum.horizon", "", ""]) == (0, 0)
+
+
+async def test_concurrent_replicas_share_one_sample(connection: Connection, connections: list[Database]) -> None:
+    samplers = [sampler(each) for each in connections]
+    for _ in range(5):
+        await asyncio.gather(*(each.step() for each in samplers))
+    cursor = await connection.execute("SELECT ctid::text FROM outbox.sample")
+    assert await cursor.fetchall() == [("(0,1)",)], "the row was written more than once"
+    assert samplers[0].gauges
+    assert [each.gauges for each in samplers] == [samplers[0].gauges] * 3
+    assert max(each.age_s for each in samplers) < 3600
+
+
+async def test_a_sample_is_read_again_only_after_a_settle(connection: Connection, connections: list[Database]) -> None:
+    tally = Tally([])
+    one = Sampler(connections[0], tally, locked_by="first", clock=Clock(), every_s=3600.0, rng=random.Random(1))
+    await one.step()
+    await connection.execute("UPDATE outbox.sample SET gauges = '[]'")
+    await one.step()
+    assert one.gauges
+    tally.settled_s = time.monotonic()
+    await one.step()
+    assert not one.gauges
+
+
+async def test_without_a_sample_its_age_is_that_of_the_replica(connections: list[Database]) -> None:
+    began_s = time.monotonic()
+    assert 0 <= sampler(connections[0]).age_s <= time.monotonic() - began_s
+
+
+async def test_unknown_gauges_in_a_sample_are_accepted(connection: Connection, connections: list[Database]) -> None:
+    await connection.execute(
+        """INSERT INTO outbox.sample (taken_by, gauges)
+           VALUES ('other', '[["relay.unheard.of", "a", "", 1], ["relay.jobs.unrouted", "", "", 7]]')"""
+    )
+    one = sampler(connections[0])
+    await one.step()
+    assert [(each.name, each.value) for each in one.gauges] == [("relay.unheard.of", 1), ("relay.jobs.unrouted", 7)]
+
+
+async def test_all_scrapes_of_an_interval_share_one_sample(
+    sandbox: Sandbox, installation: Installation, web: Web, receiver: Receiver, connection: Connection
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, retention={"sweep_s": 1800})
+    await installation.command("sync")
+    log = sandbox.path / "postgres.log"
+    before = log.stat().st_size
+    [database] = await (await connection.execute("SELECT current_database()")).fetchone() or [""]
+    await connection.execute(f"ALTER DATABASE {database} SET log_statement = 'all'".encode())
+    try:
+        await installation.start("one")
+        await web.scraped(lambda s: "relay_backlog_due" in s.names)
+        installation.environment["RELAY_WEB_PORT"] = str(free_port())
+        await installation.start("two")
+        other = Web(int(installation.environment["RELAY_WEB_PORT"]))
+        await other.scraped(lambda s: "relay_backlog_due" in s.names)
+        await asyncio.gather(*(each.scrape() for each in (web, other) for _ in range(25)))
+    finally:
+        await connection.execute(f"ALTER DATABASE {database} RESET log_statement".encode())
+    executed = log.read_bytes()[before:]
+    assert executed.count(first_line("sample")) == 2
+    for statement in ("sample_scope", "status", "lanes", "unrouted", "vacuum", "sample_write"):
+        assert executed.count(first_line(statement)) == 1, statement
+    assert executed.count(first_line("fingerprints")) == 0
+
+
+async def test_after_two_slow_samples_the_next_one_is_postponed(
+    connection: Connection, connections: list[Database], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(SQL, "unrouted", b"SELECT 0 FROM pg_sleep(0.5)")
+    one, versions = sampler(connections[0], every_s=0.0), []
+    for _ in range(3):
+        await one.step()
+        versions.append(await (await connection.execute("SELECT xmin FROM outbox.sample")).fetchone())
+    assert versions[0] != versions[1] == versions[2]
+
+
+def first_line(name: str) -> bytes:
+    """Returns the text that appears in the server's log once for each execution of a statement."""
+    return SQL[name].splitlines()[0]
+
+
+@pytest.mark.parametrize(
+    ("change", "undo", "says"),
+    [
+        ("ALTER TABLE {} ENABLE ROW LEVEL SECURITY", "ALTER TABLE {} DISABLE ROW LEVEL SECURITY", "hides rows"),
+        ("CREATE RULE lost AS ON UPDATE TO {} DO INSTEAD NOTHING", "DROP RULE lost ON {}", "DROP RULE lost"),
+        ("ALTER TABLE {} ALTER id RESTART", "SELECT setval('outbox.job_id_seq', 9)", "`relay advance-ids`"),
+    ],
+)
+async def test_an_obstacle_makes_the_schema_unusable_until_removed(
+    database: str, connection: Connection, change: str, undo: str, says: str
+) -> None:
+    await insert(connection, "('a', 't', '{}', 0, 0, NULL, 'pending', true, now(), NULL, now())")
+    await connection.execute(b"DROP ROLE IF EXISTS sampling")
+    await connection.execute(b"CREATE ROLE sampling LOGIN IN ROLE outbox_relay")
+    async with Database(make_conninfo(database, user="sampling"), name="relay first") as mine:
+        one = sampler(mine)
+        await connection.execute(change.format("outbox.job").encode())
+        try:
+            await one.step()
+            assert one.schema is not None
+            assert (one.schema.usable, says in one.schema.sentence) == (False, True)
+        finally:
+            await connection.execute(undo.format("outbox.job").encode())
+        await one.step()
+        assert one.schema.usable

@@ -1,0 +1,94 @@
+"""With thousands of destinations, the length of the page is bounded and the sums stay correct."""
+
+import pytest
+
+from relay.telemetry import prometheus
+from relay.telemetry.instruments import Slots, Sources
+from relay.telemetry.series import Series
+from relay.telemetry.tally import Gauge
+from tests.integration.telemetry.metrics.replica import at_rest
+from tests.integration.telemetry.metrics.scrape import Scrape
+from tests.integration.telemetry.metrics.test_cost import cpu_us
+
+NAMES = ("a", "b", "c")
+SAMPLE = [
+    Gauge("relay.jobs.unrouted", "", "", 7),
+    *(Gauge("relay.backlog.due", name, "", value) for name, value in zip(NAMES, (1, 2, 4), strict=True)),
+    Gauge("relay.backlog.age", "b", "", 30.5),
+    Gauge("relay.backlog.age", "c", "", 60.5),
+    Gauge("relay.destination.paused", "b", "", 1),
+    Gauge("relay.destination.paused", "c", "", 1),
+    Gauge("relay.lanes.blocked", "c", "dead", 3),
+    Gauge("relay.jobs.orphaned", "unregistered", "", 9),
+]
+
+
+def scraped(most: int) -> Scrape:
+    """Returns the page for three destinations with open breakers, of which `most` have series of their own."""
+    sources = at_rest(*NAMES, slots=[Slots(name, 1, 64, "open") for name in NAMES], sample=SAMPLE)
+    for number, name in enumerate(NAMES, 1):
+        counts = sources.tally.of[name]
+        counts.delivered = number
+        counts.failed["status"] = number
+        for _ in range(number):
+            counts.attempt_s.add(0.2)
+    return Scrape(prometheus.text(Series(sources, most)).decode())
+
+
+def test_destinations_beyond_the_limit_are_added_up() -> None:
+    scrape = scraped(1)
+    assert scrape.value("relay_jobs_delivered_total", destination="a") == 1
+    assert scrape.value("relay_jobs_delivered_total", destination="(others)") == 5
+    assert scrape.value("relay_attempts_failed_total", destination="(others)", error_class="status") == 5
+    assert scrape.value("relay_slots_limit", destination="(others)") == 128
+    assert scrape.value("relay_backlog_due", destination="(others)") == 6
+    assert scrape.value("relay_jobs_orphaned", destination="(others)") == 9
+    assert scrape.value("relay_lanes_blocked", destination="(others)", reason="dead") == 3
+    assert scrape.value("relay_attempt_duration_seconds_count", destination="(others)") == 5
+    assert scrape.value("relay_attempt_duration_seconds_sum", destination="(others)") == pytest.approx(1.0)
+    assert scrape.value("relay_attempt_duration_seconds_bucket", destination="(others)", le="0.1") == 0
+    assert scrape.value("relay_attempt_duration_seconds_bucket", destination="(others)", le="0.25") == 5
+    assert scrape.value("relay_jobs_unrouted") == 7
+    assert {dict(labels).get("destination") for _, labels in scrape.series} == {None, "a", "(others)"}
+
+
+def test_states_and_ages_beyond_the_limit_show_the_maximum() -> None:
+    scrape = scraped(1)
+    assert scrape.value("relay_breaker_state", destination="(others)", reason="open") == 1
+    assert scrape.value("relay_backlog_age_seconds", destination="(others)") == 60.5
+    assert scrape.value("relay_destination_paused", destination="(others)") == 1
+
+
+def test_within_the_limit_each_destination_has_its_own_series() -> None:
+    scrape = scraped(3)
+    assert scrape.value("relay_backlog_due", destination="c") == 4
+    assert scrape.value("relay_backlog_age_seconds", destination="a") == 0
+    assert scrape.value("relay_lanes_blocked", destination="a", reason="dead") == 0
+    # An unregistered name from a producer does not use up the limit.
+    assert scrape.value("relay_jobs_orphaned", destination="(others)") == 9
+
+
+def test_sampled_gauges_are_absent_before_the_first_sample() -> None:
+    scrape = Scrape(prometheus.text(Series(at_rest(), 500)).decode())
+    assert "relay_backlog_due" not in scrape.names
+    assert scrape.value("relay_jobs_delivered_total", destination="shop") == 0
+
+
+def test_the_length_of_the_page_is_bounded() -> None:
+    lines = [prometheus.text(Series(many(number), 500)).count(b"\n") for number in (501, 5_000)]
+    assert lines[0] == lines[1]
+
+
+def test_the_cost_of_the_page_grows_linearly() -> None:
+    few, all_of_them = (Series(many(number), 10_000) for number in (200, 2_000))
+    few_us, many_us = cpu_us(lambda: prometheus.text(few), 2), cpu_us(lambda: prometheus.text(all_of_them), 2)
+    print(f"a page of 200 destinations: {few_us / 1000:.0f} ms; of 2,000: {many_us / 1000:.0f} ms")  # noqa: T201
+    # Ten times the destinations. A quadratic cost would be a hundred times as high.
+    assert many_us < 30 * few_us
+
+
+def many(number: int) -> Sources:
+    """Returns the sources for this number of destinations, each with a backlog."""
+    names = [f"d-{place}" for place in range(number)]
+    sample = [Gauge("relay.backlog.due", name, "", 1) for name in names]
+    return at_rest(*names, slots=[Slots(name, 1, 64, "closed") for name in names], sample=sample)

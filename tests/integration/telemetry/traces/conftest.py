@@ -1,0 +1,36 @@
+"""Replicas that export traces to a collector, or none."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.integration.telemetry.traces.collector import Collector
+from tests.support.replica import Installation
+
+
+@pytest.fixture
+async def collector() -> AsyncIterator[Collector]:
+    """A collector that accepts exports until a test changes that."""
+    async with Collector() as collector:
+        yield collector
+
+
+@pytest.fixture
+async def untraced(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
+    """Processes without OpenTelemetry variables."""
+    installation = Installation(sandbox, tmp_path, database)
+    yield installation
+    await installation.close()
+
+
+@pytest.fixture
+def traced(untraced: Installation, collector: Collector) -> Installation:
+    """Processes that export to the collector every 50 ms."""
+    untraced.environment |= {
+        "OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint,
+        "OTEL_METRICS_EXPORTER": "none",
+        "OTEL_BSP_SCHEDULE_DELAY": "50",
+    }
+    return untraced

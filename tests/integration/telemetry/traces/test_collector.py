@@ -1,0 +1,56 @@
+"""A failing collector does not affect deliveries."""
+
+import time
+
+from tests.conftest import Connection
+from tests.integration.telemetry.traces.collector import Collector
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation, Replica
+
+JOBS = 300
+# So small that the queue is full for most spans.
+QUEUE = {"OTEL_BSP_MAX_QUEUE_SIZE": "32", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "16"}
+INSERT = "INSERT INTO outbox.job (destination, topic, payload) SELECT 'shop', 't', '{}' FROM generate_series(1, %s)"
+
+
+async def deliver(installation: Installation, connection: Connection, receiver: Receiver) -> Replica:
+    """Starts a replica, and waits until it has delivered each job once."""
+    installation.environment |= QUEUE
+    installation.configure({"shop": {"url": receiver.url()}})
+    await connection.execute(INSERT, (JOBS,))
+    replica = await installation.start()
+    arrivals = await receiver.wait_for(JOBS)
+    assert len({arrival.sequence for arrival in arrivals}) == JOBS
+    return replica
+
+
+async def test_a_hanging_collector_delays_no_delivery(
+    traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
+) -> None:
+    collector.hangs = True
+    # Much longer than a test may run.
+    traced.environment["OTEL_EXPORTER_OTLP_TIMEOUT"] = "600"
+    replica = await deliver(traced, connection, receiver)
+    # The exporter hangs since the first batch, and the other jobs were delivered nevertheless.
+    assert len(collector.headers) == 1
+    began_s = time.monotonic()
+    assert await replica.stop() == 0
+    # The export itself would take 600 s.
+    assert time.monotonic() - began_s < 30
+    left = await connection.execute("SELECT count(*) FROM outbox.job WHERE status <> 'done'")
+    assert await left.fetchone() == (0,)
+
+
+async def test_failing_exports_of_traces_are_logged_once(
+    traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
+) -> None:
+    collector.status = 400
+    replica = await deliver(traced, connection, receiver)
+    gone = await replica.event("traces_not_exported")
+    assert "400" in gone["why"]
+    assert len(collector.headers) > 1
+    collector.status = 200
+    await connection.execute(INSERT, (1,))
+    await replica.event("traces_exported_again")
+    assert len(replica.logged("traces_not_exported")) == 1
+    assert await replica.stop() == 0

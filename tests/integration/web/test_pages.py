@@ -1,0 +1,295 @@
+"""The pages of the dashboard."""
+
+import os
+import re
+import signal
+
+import httpx
+import pytest
+
+from relay.database.connection import pool as our_database
+from relay.model.destination import Destination
+from relay.web.admin.guard import FORM_TOKEN
+from tests.conftest import Connection
+from tests.integration.database.fleets import disagree
+from tests.integration.web.seed import Seeded, one, record_traffic
+from tests.integration.web.site import TOKENS, Site, form_token, site
+from tests.support.receiver import Receiver, status
+
+
+async def test_markup_in_a_payload_is_escaped(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+    page = (await admin.get(f"/admin/jobs/{seeded.loose[0]}")).text
+    assert "&lt;script&gt;document.title" in page
+    assert "<script>" not in page
+    assert "<img" not in page
+
+
+async def test_markup_in_headers_errors_and_entity_keys_is_escaped(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload, headers, status, finished_at, claims)"
+        " VALUES ('billing', 'a', '<i>e</i>', '{}', '{\"X-A\": \"<i>h</i>\"}', 'dead', now(), 1)"
+    )
+    await connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, response)"
+        " VALUES (1, 1, 1, '<i>r</i>', 'status', '<i>d</i>', 1, '<i>a</i>')"
+    )
+    for path in ("/admin/", "/admin/dead", "/admin/jobs/1", "/admin/dead?error=%3Ci%3Ed", "/admin/dead/discard?id=1"):
+        page = (await admin.get(path)).text
+        assert (path, "<i>" in page) == (path, False)
+        assert path.startswith("/admin/dead/") or "&lt;i&gt;" in page
+
+
+async def test_a_run_at_beyond_pythons_range_is_shown(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, run_at)"
+        " VALUES ('billing', 'a', '{}', '9999-12-31 23:59:59-05')"
+    )
+    page = await admin.get("/admin/jobs/1")
+    assert page.status_code == 200
+    assert "a time after the year 9999" in page.text
+
+
+async def test_a_large_payload_is_truncated(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) VALUES ('a', 'b', to_json(repeat('x', 1000000)))"
+    )
+    page = (await admin.get("/admin/jobs/1")).text
+    assert len(page) < 80_000
+    assert "Truncated" in page
+    assert "1,000,002 bytes" in page
+
+
+async def test_dead_letters_are_paged(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, finished_at)"
+        " SELECT 'billing', 'a', '{}', 'dead', false, now() FROM generate_series(1, 120)"
+    )
+    path, found = "/admin/dead?destination=billing", []
+    for _ in range(3):
+        page = (await admin.get(path)).text
+        found += [int(job_id) for job_id in re.findall(r'name="id" value="(\d+)"', page)]
+        link = re.search(r'rel="next" href="([^"]+)"', page)
+        if link is None:
+            break
+        path = link[1].replace("&amp;", "&")
+        assert "destination=billing" in path
+    assert found == list(range(1, 121))
+
+
+async def test_a_redrive_of_all_previews_and_changes_at_most_1000(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, finished_at)"
+        " SELECT 'billing', 'a', '{}', 'dead', false, now() FROM generate_series(1, 1100)"
+    )
+    page = await admin.get("/admin/dead/redrive?all=1")
+    assert "1,000 jobs would be redriven (billing 1000)" in page.text
+    assert "These are only the first matches" in page.text
+    [ids] = re.findall(r'name="ids" value="([\d,]+)"', page.text)
+    done = await admin.post("/admin/dead/redrive", data={"form_token": form_token(page), "ids": ids})
+    assert "1,000 jobs were redriven (billing 1000)" in done.text
+    cursor = await connection.execute("SELECT status, count(*) FROM outbox.job GROUP BY status ORDER BY status")
+    assert await cursor.fetchall() == [("dead", 100), ("pending", 1000)]
+
+
+async def test_a_change_of_all_that_match_nothing_changes_nothing(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+    assert seeded
+    for path in ("dead/redrive", "dead/discard", "jobs/retry", "jobs/cancel", "jobs/erase"):
+        page = (await admin.get(f"/admin/{path}?all=1&topic=nothing")).text
+        assert (path, "0 jobs would be" in page, "<button class=" in page.split("<main")[1]) == (path, True, False)
+
+
+async def test_a_dead_letter_redriven_since_the_preview_is_refused(
+    admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    page = await admin.get(f"/admin/dead/redrive?id={seeded.loose[0]}")
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'done', finished_at = now() WHERE id = %s", (seeded.loose[0],)
+    )
+    done = await admin.post("/admin/dead/redrive", data={"form_token": form_token(page), "ids": str(seeded.loose[0])})
+    assert "0 jobs were redriven, 1 refused" in done.text
+    cursor = await connection.execute("SELECT count(*) FROM outbox.job WHERE redrive")
+    assert await cursor.fetchall() == [(0,)]
+
+
+async def test_the_address_of_a_page_of_jobs_has_its_filters(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+    page = await admin.get("/admin/jobs?status=done&destination=search")
+    [link] = re.findall(r'rel="next" href="([^"]+)"', page.text)
+    assert "50 shown; there are more." in page.text
+    page = await admin.get(link.replace("&amp;", "&"))
+    assert "40 shown." in page.text
+    assert f'href="/admin/jobs/{seeded.done}"' in page.text
+    assert (await admin.get("/admin/jobs?q=done-7")).headers["location"] == f"/admin/jobs/{seeded.done + 6}"
+
+
+async def test_the_cause_is_on_the_overview_and_the_page(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+    assert seeded
+    cause = re.compile(r"circuit open \(answered 503 Service Unavailable\); next probe in \d+ s")
+    for path in ("/admin/", "/admin/destinations/billing"):
+        assert cause.search((await admin.get(path)).text)
+    assert "paused: their maintenance" in (await admin.get("/admin/destinations/shipping")).text
+
+
+async def test_the_newest_attempts_are_listed_by_destination_and_entity(
+    viewer: httpx.AsyncClient, seeded: Seeded
+) -> None:
+    async def ended(query: str) -> list[str]:
+        return re.findall(r'id="attempt-(\d+-\d+)"', (await viewer.get(f"/admin/attempts?{query}")).text)
+
+    head = seeded.heads[0]
+    assert await ended("destination=billing&entity=order-1") == [f"{head}-{claim}" for claim in (3, 2, 1)]
+    delivered = await ended("destination=search")
+    assert (len(delivered), delivered[0]) == (93, f"{seeded.done}-1")
+    assert await ended("entity=nobody") == []
+
+
+async def test_waiting_jobs_are_retried_after_a_preview(
+    admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    assert "/admin/jobs/retry?destination=billing" in (await admin.get("/admin/destinations/billing")).text
+    assert f"/admin/jobs/retry?id={seeded.backoff}" in (await admin.get(f"/admin/jobs/{seeded.backoff}")).text
+    waits = "SELECT run_at > now() FROM outbox.job WHERE id = %s"
+    page = await admin.get("/admin/jobs/retry?destination=billing")
+    assert "1 job would be retried (billing 1)" in page.text
+    assert await one(connection, waits, seeded.backoff) == (True,)
+    done = await admin.post("/admin/jobs/retry", data={"form_token": form_token(page), "destination": "billing"})
+    assert "1 job was retried (billing 1)" in done.text
+    assert await one(connection, waits, seeded.backoff) == (False,)
+
+
+async def test_matching_jobs_are_cancelled_and_erased_after_a_preview(
+    admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    state = "SELECT status, octet_length(body) FROM outbox.job WHERE id = %s"
+    page = await admin.get("/admin/jobs/cancel?all=1&key=waits-1")
+    assert "1 job would be cancelled" in page.text
+    assert await one(connection, state, seeded.waits) == ("pending", None)
+    data = {"form_token": form_token(page), "ids": str(seeded.waits)}
+    assert "1 job was cancelled" in (await admin.post("/admin/jobs/cancel", data=data)).text
+    assert (await admin.post("/admin/jobs/erase", data=data)).status_code == 400
+    assert "1 job was erased" in (await admin.post("/admin/jobs/erase", data={**data, "why": "request 17"})).text
+    assert await one(connection, state, seeded.waits) == ("discarded", 0)
+
+
+async def test_unrouted_jobs_are_routed_after_a_preview(
+    admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    destination = "SELECT destination FROM outbox.job WHERE id = %s"
+    await connection.execute("UPDATE outbox.destination SET topics = '{*}' WHERE name = 'billing'")
+    page = await admin.get("/admin/route")
+    assert "would be routed" in page.text
+    assert await one(connection, destination, seeded.unrouted) == (None,)
+    await admin.post("/admin/route", data={"form_token": form_token(page), "why": "subscribed"})
+    assert await one(connection, destination, seeded.unrouted) == ("billing",)
+    last = "SELECT actor, verb, detail ->> 'why' FROM outbox.operation WHERE job_id = %s"
+    assert await one(connection, last, seeded.unrouted) == ("Ada (admin token)", "route", "subscribed")
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "says"),
+    [
+        ("/admin/jobs/999999", 404, "there is no job 999999"),
+        ("/admin/destinations/nowhere", 404, "there is no destination nowhere"),
+        ("/admin/nothing", 404, "Not Found"),
+        ("/admin/dead?since=soon", 400, "neither a time such as"),
+        ("/admin/jobs/retry", 400, "no job is selected"),
+        ("/admin/dead/redrive", 400, "no job is selected"),
+        ("/admin/jobs?q=nothing", 409, "no job has the id or idempotency key"),
+        ("/admin/jobs?cursor=abc", 400, "cursor: this is not the cursor of a page"),
+        ("/admin/dead?destinaton=billing", 400, "unknown parameter: destinaton; did you mean destination?"),
+        ("/admin/dead/redrive?all=1&destinaton=billing", 400, "unknown parameter: destinaton"),
+        ("/admin/dead/discard?all=1&destinaton=billing", 400, "unknown parameter: destinaton"),
+    ],
+)
+async def test_an_error_page_explains_the_error(admin: httpx.AsyncClient, path: str, status: int, says: str) -> None:
+    answer = await admin.get(path)
+    assert answer.status_code == status
+    assert says in answer.text
+    assert '<p role="alert">' in answer.text
+
+
+@pytest.mark.parametrize("failure", ["terminated", "frozen"])
+async def test_an_unreachable_database_is_a_503_and_not_a_crash(
+    database: str,
+    connection: Connection,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+    failure: str,
+) -> None:
+    monkeypatch.setattr(our_database, "_REPLY_MARGIN_S", -29.0)  # added to the statement timeout of 30 s
+    async with site(database) as found, found.program(TOKENS["viewer"]) as program:
+        assert (await program.get("/admin/api/v1/operations")).status_code == 200
+        cursor = await connection.execute(
+            "SELECT pid FROM pg_stat_activity WHERE application_name = 'relay web' AND datname = current_database()"
+        )
+        servers = [row[0] for row in await cursor.fetchall()]
+        try:
+            for pid in servers:
+                os.kill(pid, signal.SIGTERM if failure == "terminated" else signal.SIGSTOP)
+            answer = await program.get("/admin/api/v1/operations", timeout=40)
+        finally:
+            for pid in servers if failure == "frozen" else ():
+                os.kill(pid, signal.SIGCONT)
+    assert answer.status_code == 503
+    assert answer.json()["error"].startswith("the database cannot be used: ")
+    assert "page_crashed" not in caplog.text
+
+
+async def test_an_empty_outbox_needs_no_attention(admin: httpx.AsyncClient) -> None:
+    page = (await admin.get("/admin/")).text
+    assert "Nothing needs attention" in page
+    assert "No destination is registered" in page
+
+
+@pytest.mark.parametrize(("period", "bars"), [("1h", 60), ("24h", 24), ("7d", 168)])
+async def test_a_destination_has_charts_and_its_configuration(
+    admin: httpx.AsyncClient, connection: Connection, period: str, bars: int
+) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    await record_traffic(connection)
+    page = (await admin.get(f"/admin/destinations/billing?period={period}")).text
+    assert len(re.findall(r'<rect class="delivered"', page)) == bars
+    assert f'<a href="?period={period}" aria-current="page">' in page
+    assert "<code>http://127.0.0.1:9/</code>" in page
+    assert "3 attempts: after 5 s" in page
+
+
+async def test_a_count_of_one_is_singular(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, body, content_type, status, claims, finished_at)"
+        " VALUES ('billing', 'a', 'order-1', 'x', 'text/plain', 'dead', 1, now()),"
+        "        ('billing', 'a', 'order-1', 'x', 'text/plain', 'blocked', 0, NULL)"
+    )
+    wrong = re.compile(
+        r"\b1 (things|(dead )?letters|jobs|entities|claims|bytes)\b|\b1 (thing|job|entity) (are|need|wait)\b"
+    )
+    for path in ("/", "/destinations/billing", "/dead", "/jobs/1", "/dead/redrive?id=1", "/dead/discard?id=1"):
+        page = re.sub(r"<[^>]*>", "", (await admin.get(f"/admin{path}")).text)
+        assert (path, wrong.search(page)) == (path, None)
+    overview = (await admin.get("/admin/")).text
+    assert "1 dead letter, blocking 1 entity" in overview
+
+
+async def test_a_test_delivery_is_explained(admin: httpx.AsyncClient, dashboard: Site, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}')")
+    async with Receiver(status(404)) as receiver:
+        dashboard.destinations["billing"] = Destination("billing", receiver.url())
+        shown = await admin.get("/admin/destinations/billing/ping")
+        assert f"POST {receiver.url()}" in shown.text
+        assert receiver.arrivals == []
+        data = {FORM_TOKEN: form_token(shown)}
+        page = (await admin.post("/admin/destinations/billing/ping", data=data)).text
+    assert [each.headers["Relay-Topic"] for each in receiver.arrivals] == ["relay.ping"]
+    assert "Not delivered: 404 Not Found" in page
+    assert "has nothing at this path" in page
+
+
+async def test_replicas_that_disagree_need_attention(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    assert "different URLs" not in (await admin.get("/admin/")).text
+    await disagree(connection, "billing")
+    assert "billing</a>: replicas have had different URLs" in (await admin.get("/admin/")).text

@@ -1,0 +1,28 @@
+"""In the API and on the dashboard, the later pause decides."""
+
+import httpx
+
+from relay.web.admin.guard import FORM_TOKEN
+from tests.conftest import Connection
+from tests.integration.web.seed import one
+from tests.integration.web.site import TOKENS, Site, form_token
+
+PAUSE = "SELECT paused_why, paused_until FROM outbox.destination"
+
+
+async def test_the_api_replaces_a_pause(dashboard: Site, connection: Connection) -> None:
+    async with dashboard.program(TOKENS["admin"]) as program:
+        answers = [
+            await program.post("/admin/api/v1/destinations/billing/pause", json=body)
+            for body in ({"for": "2h"}, {"why": "incident"}, {"why": "incident"})
+        ]
+    assert [each.json()["changed"] for each in answers] == [True, True, False]
+    assert await one(connection, PAUSE) == ("incident", None)
+
+
+async def test_the_dashboard_offers_to_change_a_pause(admin: httpx.AsyncClient, connection: Connection) -> None:
+    path = "/admin/destinations/billing/pause"
+    for fields in ({"why": "maintenance", "for": "2h"}, {"why": "incident", "for": ""}):
+        await admin.post(path, data={FORM_TOKEN: form_token(await admin.get(path)), **fields})
+        assert f'href="{path}"' in (await admin.get("/admin/destinations/billing")).text
+    assert await one(connection, PAUSE) == ("incident", None)

@@ -1,0 +1,101 @@
+"""The dashboard and the API with `web.admin_path`. The browser's tests put nginx in front of them."""
+
+import re
+
+import pytest
+
+from tests.integration.web.site import TOKENS, form_token, log_in, site
+from tests.integration.web.test_authorisation import FORMS, LOOK
+
+BASE = "/tools/relay"
+# A proxy passes the path on, or replaces it.
+arrivals = pytest.mark.parametrize("arrives", [BASE, "/admin"])
+
+
+@pytest.fixture
+async def dashboard(database):
+    async with site(database, base=BASE) as found:
+        yield found
+
+
+@pytest.fixture
+async def admin(dashboard):
+    """A browser that has logged in, and whose cookie arrives with either path."""
+    async with dashboard.browser() as browser:
+        await log_in(browser, TOKENS["admin"], base=BASE)
+        browser.headers["Cookie"] = f"relay_session={browser.cookies['relay_session']}"
+        yield browser
+
+
+@arrivals
+@pytest.mark.usefixtures("seeded")
+async def test_every_link_and_redirect_stays_below_the_path(admin, arrives):
+    data = {"form_token": form_token(await admin.get(f"{arrives}/")), "why": "test"}
+    targets = set()
+    for asked in (*LOOK, *FORMS):
+        form = {**data, "ids": asked.ids, "destination": asked.destination} if asked in FORMS else None
+        answer = await admin.request(asked.method, asked.example.replace("/admin", arrives, 1), data=form)
+        assert answer.status_code in {200, 303, 409}, asked
+        found = re.findall(r'(?:href|src|action)="([^"#?][^"]*)"', answer.text)
+        targets.update(found or [answer.headers["location"]])
+    assert {f"{BASE}/static/app.js", f"{BASE}/logout", f"{BASE}/destinations/billing"} <= targets
+    assert [target for target in targets if not target.startswith(f"{BASE}/")] == []
+
+
+@arrivals
+async def test_redirects_name_the_path_and_no_host(anybody, arrives):
+    for path, wanted in {
+        "": "/",
+        "?_=1": "/?_=1",
+        "/dead/?error=503": "/dead?error=503",
+        "/api/v1/status/": "/api/v1/status",
+        "/dead?error=503": "/login?next=%2Ftools%2Frelay%2Fdead%3Ferror%3D503",
+    }.items():
+        assert (await anybody.get(arrives + path)).headers["location"] == BASE + wanted
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reached"),
+    [(f"{BASE}/dead?error=503", f"{BASE}/dead?error=503"), ("/admin/dead", f"{BASE}/"), (f"{BASE}-2/", f"{BASE}/")],
+)
+async def test_the_login_returns_only_to_a_page_below_the_path(anybody, wanted, reached):
+    assert (await log_in(anybody, TOKENS["viewer"], wanted=wanted, base=BASE)).headers["location"] == reached
+
+
+@arrivals
+async def test_the_cookie_is_set_and_deleted_for_the_path(anybody, admin, arrives):
+    shown = await anybody.get(f"{arrives}/login")
+    left = await admin.post(f"{arrives}/logout", data={"form_token": form_token(await admin.get(f"{arrives}/"))})
+    for answer in (shown, left):
+        assert f"Path={BASE}" in answer.headers["set-cookie"].split("; ")
+
+
+async def test_the_cookie_of_a_dashboard_at_a_parent_path_is_ignored(admin):
+    answer = await admin.get(f"{BASE}/", headers={"Cookie": f"a=b; {admin.headers['cookie']}; relay_session=theirs"})
+    assert answer.status_code == 200
+
+
+@arrivals
+async def test_the_api_answers_in_json_and_its_document_names_the_path(dashboard, arrives):
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        assert (await program.get(f"{arrives}/api/openapi.json")).json()["servers"] == [{"url": f"{BASE}/api"}]
+        assert (await program.get(f"{arrives}/api/v1/nothing")).json() == {"error": "Not Found"}
+
+
+async def test_the_path_may_be_below_admin(database):
+    async with site(database, base="/admin/relay") as found, found.browser() as browser:
+        await log_in(browser, TOKENS["viewer"], base="/admin/relay")
+        assert (await browser.get("/admin/relay/dead")).status_code == 200
+
+
+async def test_a_form_with_a_changed_host_needs_the_browsers_word_and_its_token(admin):
+    ours = form_token(await admin.get(f"{BASE}/"))
+    for fetch_site, token, status in (
+        ("", ours, 403),
+        ("cross-site", ours, 403),
+        ("same-site", ours, 403),
+        ("same-origin", "", 403),
+        ("same-origin", ours, 303),
+    ):
+        headers = {"Origin": "https://tools.example", "Sec-Fetch-Site": fetch_site}
+        assert (await admin.post(f"{BASE}/logout", data={"form_token": token}, headers=headers)).status_code == status

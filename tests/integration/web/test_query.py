@@ -1,0 +1,106 @@
+"""Query parameters that a route does not know are ignored, unless that could select the wrong jobs."""
+
+import httpx
+
+from tests.conftest import Connection
+from tests.integration.web.seed import Seeded, one
+from tests.integration.web.site import TOKENS, Site
+from tests.integration.web.test_api import DOCUMENT
+from tests.integration.web.test_authorisation import API, EMPTY_BODY, LOOK, operations
+
+FOREIGN = "_=1&cb=2&t=3&nocache&timestamp=4&nonce=5&utm_source=chat"
+
+
+def with_query(url, query):
+    return f"{url}{'&' if '?' in url else '?'}{query}"
+
+
+async def test_a_cache_buster_is_accepted_everywhere(dashboard: Site, admin: httpx.AsyncClient, seeded: Seeded) -> None:
+    assert seeded
+    for asked in LOOK:
+        assert (await admin.get(with_query(asked.example, "_=1&_=2"))).status_code in {200, 303}, asked
+    async with dashboard.program(TOKENS["admin"]) as program:
+        for asked in API:
+            answer = await program.request(asked.method, with_query(asked.example, "_=1"))
+            wanted = EMPTY_BODY.get(asked.path, 200) if asked.changes else 200
+            assert (answer.status_code, "unknown parameter" in answer.text[:99]) == (wanted, False), asked
+
+
+async def test_a_read_ignores_unknown_parameters(dashboard: Site, viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+    assert seeded
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        for client, routes in ((viewer, LOOK), (program, API)):
+            for asked in (each for each in routes if not each.changes):
+                assert (await client.get(with_query(asked.example, FOREIGN))).status_code in {200, 303}, asked
+
+
+async def test_the_last_of_a_repeated_parameter_counts_in_a_read(dashboard: Site, seeded: Seeded) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        page = (await program.get("/admin/api/v1/dead?limit=1&limit=3")).json()
+    assert [letter["id"] for letter in page["letters"]] == seeded.heads
+
+
+async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: Site) -> None:
+    documented = [
+        (path, each["name"])
+        for path, item in DOCUMENT["paths"].items()
+        for each in item.get("get", {}).get("parameters", ())
+        if each["in"] == "query"
+    ]
+    assert ("/v1/dead", "destination") in documented
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        for path, name in documented:
+            for typed in (f"{name}s", name.upper(), name[:-1]):
+                answer = await program.get(f"/admin/api{path}", params={typed: "a"})
+                assert answer.json() == {"error": f"unknown parameter: {typed}; did you mean {name}?"}
+
+
+async def test_very_many_parameters_are_refused(dashboard: Site) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        answer = await program.get("/admin/api/v1/dead", params={f"p{number}": "" for number in range(101)})
+    assert (answer.status_code, answer.json()) == (400, {"error": "more than 100 parameters"})
+
+
+async def test_a_change_of_named_things_ignores_unknown_parameters(
+    dashboard: Site, admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    job = seeded.loose[0]
+    preview = await admin.get(f"/admin/dead/discard?id={job}&destination=billing&{FOREIGN}")
+    assert "1 job would be discarded" in preview.text
+    async with dashboard.program(TOKENS["admin"]) as program:
+        discarded = await program.post(f"/admin/api/v1/dead/discard?{FOREIGN}", json={"ids": [job]})
+        paused = await program.post(f"/admin/api/v1/destinations/billing/pause?why=test&{FOREIGN}")
+    assert (discarded.json()["changed"], paused.json()["changed"]) == (1, True)
+    assert await one(connection, "SELECT status FROM outbox.job WHERE id = %s", job) == ("discarded",)
+
+
+async def test_a_change_refuses_a_parameter_that_was_meant_to_limit_it(
+    dashboard: Site, seeded: Seeded, connection: Connection
+) -> None:
+    async with dashboard.program(TOKENS["admin"]) as program:
+        for path, body, says in (
+            ("dead/discard?dry_run=true", {"ids": seeded.heads}, "dry_run; dry_run belongs in the JSON body"),
+            (f"jobs/{seeded.waits}/cancel?dryRun=1", {}, "dryRun; dry_run belongs in the JSON body"),
+            ("dead/discard?destinaton=a", {"ids": seeded.heads}, "destinaton; destination belongs in the JSON body"),
+            ("destinations/billing/pause?for=1h", {}, "for; for belongs in the JSON body"),
+            ("dead/discard?customer=42", {"destination": "billing"}, "customer; accepted parameters: none"),
+            ("replays?from=2h", {"destination": "search"}, "from; accepted parameters: none"),
+            ("route?only=a", {}, "only; accepted parameters: none"),
+        ):
+            answer = await program.post(f"/admin/api/v1/{path}", json=body)
+            assert (answer.status_code, answer.json()) == (400, {"error": f"unknown parameter: {says}"})
+    assert await operations(connection) == 0
+
+
+async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: httpx.AsyncClient) -> None:
+    for path, says in {
+        "dead/discard?all=1&customer=42": "unknown parameter: customer",
+        "dead/redrive?all=1&status=done": "unknown parameter: status",
+        "dead/discard?all=1&topic=a&topic=b": "topic: given more than once",
+        "jobs/cancel?destination=billing&customer=42": "unknown parameter: customer",
+        "jobs/cancel?destination=billing&topic=a": "no job is selected",
+        "replays/new?destination=search&from=2h": "unknown parameter: from",
+        "route?only=a": "unknown parameter: only",
+    }.items():
+        answer = await admin.get(f"/admin/{path}")
+        assert (answer.status_code, says in answer.text) == (400, True), path

@@ -1,0 +1,46 @@
+"""In the API and on the dashboard, a date alone includes its day, and the answer has the range."""
+
+import httpx
+import pytest
+
+from tests.conftest import Connection
+from tests.integration.web.site import TOKENS, Site
+from tests.integration.web.test_api import conforms
+
+DAY = {"destination": "billing", "since": "2026-01-02", "until": "2026-01-02"}
+RANGE = {"since": "2026-01-02T00:00:00+00:00", "until": "2026-01-02T23:59:59.999999+00:00"}
+
+
+@pytest.fixture(autouse=True)
+async def jobs_of_two_days(connection: Connection) -> None:
+    """A dead and a delivered job at the end of the day, and at the start of the next."""
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, created_at, finished_at)"
+        " SELECT 'billing', 't', '{}', status, false, at, at"
+        "   FROM unnest('{2026-01-02 23:59:59.5Z, 2026-01-03 00:00Z}'::timestamptz[]) AS at,"
+        "        unnest('{dead, done}'::text[]) AS status"
+    )
+
+
+async def test_the_api_includes_the_day_and_returns_the_range(dashboard: Site) -> None:
+    async with dashboard.program(TOKENS["admin"]) as program:
+        dead = (await program.get("/admin/api/v1/dead", params=DAY)).json()
+        jobs = (await program.get("/admin/api/v1/jobs", params=DAY)).json()
+        plan = (await program.post("/admin/api/v1/replays", json={**DAY, "dry_run": True})).json()["plan"]
+    assert (len(dead["letters"]), len(jobs["jobs"]), plan["jobs"]) == (1, 2, 1)
+    assert dead["range"] == jobs["range"] == plan["range"] == RANGE
+    conforms("GET", "/v1/dead", 200, dead)
+
+
+async def test_a_change_refuses_a_range_that_it_would_ignore(dashboard: Site) -> None:
+    async with dashboard.program(TOKENS["admin"]) as program:
+        answer = await program.post("/admin/api/v1/dead/redrive", json=DAY)
+    assert answer.status_code == 400
+    assert answer.json()["error"].startswith("since, until: not a field of this route")
+
+
+async def test_the_pages_include_the_day_and_show_the_range(admin: httpx.AsyncClient) -> None:
+    for path, found in (("dead", "1 shown"), ("jobs", "2 shown"), ("replays/new", "Send 1 job ")):
+        page = (await admin.get(f"/admin/{path}", params=DAY)).text
+        assert found in page
+        assert "from 2026-01-02 00:00:00Z to 2026-01-02 23:59:59Z" in page

@@ -1,0 +1,77 @@
+"""The dashboard of a running replica."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import httpx
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.conftest import Connection
+from tests.integration.web.site import TOKENS
+from tests.support.postgres import free_port
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.support.table import until
+
+
+@pytest.fixture
+async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
+    """A configuration, and the processes started with it."""
+    installation = Installation(sandbox, tmp_path, database)
+    yield installation
+    await installation.close()
+
+
+async def test_a_replica_shows_its_deliveries(installation: Installation, connection: Connection) -> None:
+    port = free_port()
+    installation.environment |= {"ADMIN": TOKENS["admin"], "VIEWER": TOKENS["viewer"]}
+    async with Receiver() as receiver:
+        installation.configure(
+            {"billing": {"url": receiver.url()}, "closed": {"url": "http://127.0.0.1:9/"}},
+            web={
+                "port": port,
+                "admin_path": "/relay/",
+                "admin_token": {"env": "ADMIN"},
+                "viewer_token": {"env": "VIEWER"},
+            },
+        )
+        assert (await installation.command("sync")).code == 0
+        await connection.execute(
+            "INSERT INTO outbox.job (destination, topic, payload)"
+            " SELECT name, 'a', '{}' FROM unnest('{billing,closed}'::text[]) name, generate_series(1, 20)"
+        )
+        replica = await installation.start()
+        started = await replica.event("replica_started")
+        await until(connection, "SELECT count(*) = 20 FROM outbox.job WHERE status = 'done'")
+        await until(connection, "SELECT count(*) >= 10 FROM outbox.attempt")
+        await until(connection, "SELECT state -> 'closed' ? 'breaker' FROM outbox.replica")
+        headers = {"Authorization": f"Bearer {TOKENS['viewer']}"}
+        async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}/admin/api/v1", headers=headers) as program:
+            status = (await program.get("/status")).json()
+            login = (await program.get(f"http://127.0.0.1:{port}/relay/")).headers["location"]
+            traffic = (await program.get("/traffic?destination=billing")).json()
+    destinations = {each["status"]["name"]: each for each in status["destinations"]}
+    assert login == "/relay/login?next=%2Frelay%2F"
+    assert status["here"] == started["replica"]
+    assert destinations["billing"]["status"]["condition"]["breaker"] == "closed"
+    assert destinations["closed"]["status"]["condition"]["breaker"] in {"open", "half_open"}
+    assert (destinations["billing"]["breaker"], destinations["billing"]["success_ratio"]) == ("closed", 1)
+    assert destinations["closed"]["breaker"] in {"open", "half_open"}
+    assert destinations["closed"]["success_ratio"] == 0
+    assert traffic["replica"] == started["replica"]
+    assert sum(minute["delivered"] for minute in traffic["minutes"]) == 20
+    assert await replica.stop() == 0
+    # What was delivered since the last sample is written at the end.
+    cursor = await connection.execute("SELECT sum(delivered) FROM outbox.traffic WHERE step = 'hour'")
+    assert await cursor.fetchone() == (20,)
+
+
+async def test_without_a_token_there_is_no_dashboard(installation: Installation) -> None:
+    port = free_port()
+    installation.configure({}, web={"port": port})
+    replica = await installation.start()
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as anybody:
+        for path in ("/admin/", "/admin/login", "/admin/api/v1/status", "/admin/static/app.css"):
+            assert (await anybody.get(path)).status_code == 404
+    assert await replica.stop() == 0

@@ -1,0 +1,43 @@
+"""Hostile clients of the HTTP server."""
+
+import asyncio
+
+import pytest
+from starlette.responses import PlainTextResponse
+from starlette.routing import Route
+
+from relay.web.server import serve
+from tests.integration.web.site import Site
+
+MIB = 1 << 20
+
+
+async def test_endless_headers_close_the_connection() -> None:
+    routes = [Route("/", lambda _: PlainTextResponse("ok"))]
+    async with serve(routes, host="127.0.0.1", port=0) as port:
+        _, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET / HTTP/1.1\r\nHost: relay\r\n")
+        with pytest.raises(ConnectionError):
+            await _add_headers(writer, 64 * MIB)
+        writer.close()
+
+
+async def _add_headers(writer: asyncio.StreamWriter, size: int) -> None:
+    for _ in range(size // 60_000):
+        writer.write(b"X: " + b"x" * 60_000 + b"\r\n")
+        await writer.drain()
+
+
+async def test_a_client_that_disconnects_during_a_form_logs_nothing(
+    dashboard: Site, caplog: pytest.LogCaptureFixture
+) -> None:
+    host = dashboard.origin.removeprefix("http://")
+    reader, writer = await asyncio.open_connection(*host.split(":"))
+    writer.write(f"POST /admin/login HTTP/1.1\r\nHost: {host}\r\nOrigin: {dashboard.origin}\r\n".encode())
+    writer.write(b"Content-Length: 100\r\nExpect: 100-continue\r\n\r\n")
+    # The handler has started to read.
+    assert b"100" in await reader.readline()
+    writer.close()
+    async with dashboard.browser() as browser:
+        await browser.get("/admin/login")
+    assert [record.message for record in caplog.records] == []

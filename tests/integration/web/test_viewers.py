@@ -1,0 +1,69 @@
+"""What viewers see, and who the audit log names behind a proxy with single sign-on."""
+
+import httpx
+import pytest
+
+from relay.web.admin.access import SignOn
+from tests.conftest import Connection
+from tests.integration.web.seed import Seeded, one
+from tests.integration.web.site import TOKENS, log_in, site
+
+LOCAL = SignOn("X-Forwarded-User", ("127.0.0.0/8", "::1/128"))
+ACTOR = "SELECT actor FROM outbox.operation ORDER BY id DESC LIMIT 1"
+
+
+async def test_a_viewer_without_payloads_sees_none(database: str, seeded: Seeded) -> None:
+    path, search = f"jobs/{seeded.loose[0]}", "jobs?since=9h&payload=$.a"
+    async with site(database, viewer_payloads=False) as found:
+        for role, shows in (("viewer", False), ("admin", True)):
+            async with found.program(TOKENS[role]) as program, found.browser() as browser:  # type: ignore[index]
+                await log_in(browser, TOKENS[role])  # type: ignore[index]
+                view = (await program.get(f"/admin/api/v1/{path}")).json()["shown"]
+                assert (view["content"] is not None) == shows
+                assert any(each["response"] for each in view["job"]["failures"]) == shows
+                page = (await browser.get(f"/admin/{path}")).text
+                assert ("&lt;script&gt;" in page, "does not show payloads" in page) == (shows, not shows)
+                for client, address in ((program, "/admin/api/v1/"), (browser, "/admin/")):
+                    assert (await client.get(address + search)).status_code == (200 if shows else 403)
+
+
+async def change(program: httpx.AsyncClient, *headers: tuple[str, str]) -> int:
+    """Makes a recorded change as `eve`."""
+    sent = [*program.headers.items(), *headers]
+    return (
+        await program.post("/admin/api/v1/destinations/billing/pause", json={"by": "eve"}, headers=sent)
+    ).status_code
+
+
+async def test_a_trusted_proxy_names_the_user(database: str, seeded: Seeded, connection: Connection) -> None:
+    assert seeded
+    user = ("X-Forwarded-User", "ada <script>x</script>")
+    async with site(database, sign_on=LOCAL) as found:
+        async with found.program(TOKENS["admin"]) as program:
+            assert await change(program, user) == 200
+            assert await one(connection, ACTOR) == ("ada <script>x</script> (admin token, named by the proxy)",)
+            # The client's own header in addition to that of the proxy.
+            assert await change(program, ("x-forwarded-user", "root"), user) == 400
+        async with found.browser() as browser:
+            await log_in(browser, TOKENS["admin"], name="eve")
+            page = (await browser.get("/admin/", headers=dict([user]))).text
+            assert "ada &lt;script&gt;" in page
+            assert "<script>x" not in page
+
+
+@pytest.mark.parametrize("sign_on", [SignOn(), SignOn("X-Forwarded-User", ("10.0.0.0/8",))])
+async def test_nobody_else_can_name_the_user(
+    database: str, seeded: Seeded, connection: Connection, sign_on: SignOn
+) -> None:
+    assert seeded
+    forged = [("X-Forwarded-User", "ada"), ("X-Forwarded-For", "10.0.0.1"), ("Forwarded", "for=10.0.0.1")]
+    async with site(database, sign_on=sign_on) as found, found.program(TOKENS["admin"]) as program:
+        assert await change(program, *forged) == 200
+    assert await one(connection, ACTOR) == ("eve (admin token)",)
+
+
+def test_an_address_mapped_to_ipv6_is_that_of_the_proxy() -> None:
+    sign_on = SignOn("X-User", ("10.0.0.0/8",))
+    assert [sign_on.user(address, ["ada"]) for address in ("::ffff:10.1.2.3", "10.1.2.3", "::10.1.2.3", "")] == [
+        "ada", "ada", None, None,
+    ]  # fmt: skip

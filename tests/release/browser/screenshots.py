@@ -1,0 +1,35 @@
+"""`make screenshots` writes docs/images/*.png."""
+
+from pathlib import Path
+
+from playwright.async_api import Page
+
+from tests.integration.web.seed import Seeded
+from tests.release.browser.conftest import Open
+
+IMAGES = Path(__file__).parents[3] / "docs" / "images"
+
+
+async def _keep(page: Page, name: str) -> None:
+    IMAGES.mkdir(parents=True, exist_ok=True)
+    await page.screenshot(path=IMAGES / f"{name}.png")
+
+
+async def test_the_overview_in_the_light_scheme(window: Open) -> None:
+    async with window() as page:
+        await page.goto("/admin/")
+        await page.set_viewport_size({"width": 1280, "height": 1290})
+        await _keep(page, "overview-light")
+
+
+async def test_a_dead_letter_in_the_dark_scheme(window: Open, seeded: Seeded) -> None:
+    async with window(dark=True) as page:
+        await page.goto(f"/admin/jobs/{seeded.heads[0]}")
+        await page.set_viewport_size({"width": 1280, "height": 1000})
+        await _keep(page, "job-dark")
+
+
+async def test_the_overview_on_a_phone(window: Open) -> None:
+    async with window(phone=True) as page:
+        await page.goto("/admin/")
+        await _keep(page, "overview-phone")

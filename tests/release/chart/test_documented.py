@@ -1,0 +1,93 @@
+"""`make chart-test`: what the pages on Kubernetes say to type works."""
+
+import functools
+import operator
+import re
+from pathlib import Path
+
+import psycopg
+import pytest
+import yaml
+
+from relay.local.sandbox import Sandbox
+from relay.telemetry import instruments
+from tests.release.chart.helm import CHART, Engine, Helm4
+from tests.release.chart.kubelet import lay_out
+from tests.release.chart.pod import one
+from tests.support.pages import snippet, text
+from tests.support.postgres import Postgres
+
+PAGE = "docs/deploy/kubernetes.md"
+VALUES = "docs/deploy/chart-examples.md"
+EXAMPLES = [(page, name) for page in (PAGE, VALUES) for name in re.findall(r"<!-- test: (values \w+) -->", text(page))]
+
+
+@pytest.mark.parametrize(("page", "example"), EXAMPLES)
+def test_every_example_of_values_is_taken(engine: Engine, page: str, example: str) -> None:
+    values = yaml.safe_load(snippet(page, example))
+    assert engine.lint(values) == []
+    assert engine.render(values)
+
+
+@pytest.mark.parametrize(("example", "path"), [("argocd", ["source", "helm", "valuesObject"]), ("flux", ["values"])])
+def test_the_values_of_a_gitops_example_are_taken(engine: Engine, example: str, path: list[str]) -> None:
+    assert engine.render(functools.reduce(operator.getitem, path, yaml.safe_load(snippet(PAGE, example))["spec"]))
+
+
+def test_the_database_of_a_shard_is_a_small_difference(engine: Engine) -> None:
+    shared = {"destinations": {"billing": {"url": "https://billing.example/hooks", "topics": ["order.*"]}}}
+    north = yaml.safe_load(snippet("docs/deploy/several-databases.md", "north"))
+    north["destinations"]["billing"] |= shared["destinations"]["billing"]  # as Helm merges two files
+    assert engine.render(north)
+
+
+async def test_the_roles_are_enough_to_install(tmp_path: Path) -> None:
+    # A cluster of its own: roles belong to the whole of one.
+    with Sandbox() as sandbox, Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres:
+        app = postgres.create_database("app")
+        async with await psycopg.AsyncConnection.connect(app, autocommit=True) as superuser:
+            await superuser.execute("CREATE ROLE shop LOGIN")
+            await superuser.execute(snippet(PAGE, "sql install").encode())
+        rendered = Helm4().render(yaml.safe_load(snippet(PAGE, "values install")))
+        content = {
+            "relay-owner": app.replace("postgres@", "outbox_owner@"),
+            "relay-database": app.replace("postgres@", "relay@"),
+            "relay-billing": "whsec_" + "QUJD" * 8,
+        }
+        for number, owner in enumerate(("Job relay-setup", "Pod relay-check")):
+            await lay_out(rendered, owner, tmp_path / str(number), content).run()
+        async with await psycopg.AsyncConnection.connect(app.replace("postgres@", "shop@"), autocommit=True) as shop:
+            await shop.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
+
+
+def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:
+    rendered = engine.render(yaml.safe_load(snippet(VALUES, "values monitoring")))
+    alerts, dashboards = one(rendered, "PrometheusRule"), one(rendered, "ConfigMap", "relay-dashboards")
+    assert alerts["spec"] == yaml.safe_load((CHART / "rules/relay.yaml").read_text())
+    files = {file.name: file.read_text() for file in (CHART / "dashboards").glob("*.json")}
+    assert files
+    assert dashboards["data"] == files
+
+
+def test_the_metric_to_scale_by_is_one_of_the_relays() -> None:
+    assert set(re.findall(r"relay_\w+", text(PAGE) + text(VALUES))) == {"relay_backlog_age_seconds"}
+    assert "relay.backlog.age" in Path(instruments.__file__).read_text()
+
+
+def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
+    rendered = engine.render(yaml.safe_load(snippet(VALUES, "values keda")))
+    spec, deployment = one(rendered, "ScaledObject")["spec"], one(rendered, "Deployment")
+    assert spec["scaleTargetRef"]["name"] == deployment["metadata"]["name"]
+    assert "replicas" not in deployment["spec"]
+    [waits, cpu] = spec["triggers"]
+    assert (waits["metadata"]["query"], cpu["metadata"]["value"]) == ("SELECT outbox.longest_wait_s()", "700m")
+    [secret] = one(rendered, "TriggerAuthentication")["spec"]["secretTargetRef"]
+    assert (secret["name"], secret["key"]) == ("relay-database", "dsn")
+
+
+def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
+    values = yaml.safe_load(snippet(VALUES, "values admin"))
+    values["config"]["web"]["admin_path"] = "/relay"
+    rendered = engine.render(values | {"httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]}})
+    assert one(rendered, "Ingress")["spec"]["rules"][0]["http"]["paths"][0]["path"] == "/relay"
+    assert one(rendered, "HTTPRoute")["spec"]["rules"][0]["matches"][0]["path"]["value"] == "/relay"

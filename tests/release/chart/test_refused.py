@@ -1,0 +1,103 @@
+"""`make chart-test`: wrong values are refused by their path, contradictions with a sentence."""
+
+from typing import Any
+
+import pytest
+
+from tests.release.chart.helm import Engine, RefusedError
+from tests.release.chart.matrix import BACKLOG, BILLING, DATABASE
+
+Values = dict[str, Any]
+
+WRONG: dict[str, Values] = {
+    # Only a chart that depends on this one can switch it off.
+    "enabled": {"enabled": False},
+    "replicas": {"replicas": 3},
+    "replicaCount": {"replicaCount": "3"},
+    "image.tag": {"image": {"tag": "latest"}},
+    "image.repository": {"image": {"repository": "relay:1"}},
+    "image.digest": {"image": {"digest": "0123"}},
+    "database.password": {"database": {"password": "secret"}},
+    "destinations.billing.deadlines_s": {"destinations": {"billing": BILLING | {"deadlines_s": 3}}},
+    "destinations.billing.url": {"destinations": {"billing": {"url": "ftp://x"}}},
+    "destinations.billing": {"destinations": {"billing": {"topics": ["*"]}}},
+    "destinations.billing.secrets.0": {"destinations": {"billing": BILLING | {"secrets": ["whsec_abc"]}}},
+    "destinations.billing.on_dead": {"destinations": {"billing": BILLING | {"on_dead": "stop"}}},
+    "destinations.Billing": {"destinations": {"Billing": BILLING}},
+    "config.replica.drain": {"config": {"replica": {"drain": 10}}},
+    "config.replica.termination_grace_s": {"config": {"replica": {"termination_grace_s": 10}}},
+    "config.replica.lease_s": {"config": {"replica": {"lease_s": "60 moons"}}},
+    "config.destinations": {"config": {"destinations": {}}},
+    "config.web.port": {"config": {"web": {"port": 1}}},
+    "resources.limits": {"resources": {"limits": None}},
+    # No drain is shorter than 5 s.
+    "terminationGracePeriodSeconds": {"terminationGracePeriodSeconds": 15},
+    "web.port": {"web": {"port": 0}},
+    "serviceMonitor.interval": {"serviceMonitor": {"interval": "15"}},
+    "podDisruptionBudget.maxUnavailable": {"podDisruptionBudget": {"maxUnavailable": "half"}},
+    "extraFiles.0": {"extraFiles": ["secret"]},
+    "sync.retire.0": {"sync": {"retire": ["Old Search"]}},
+}
+
+CONTRADICTORY: dict[str, Values] = {
+    "no database: set database.existingSecret": {"database": {"existingSecret": ""}},
+    "database.existingSecret and config.database.dsn are both set": {"config": {"database": {"dsn": "host=db"}}},
+    "terminationGracePeriodSeconds is 34 s, but must be at least 35 s: config.replica.drain_s (25 s)": {
+        "terminationGracePeriodSeconds": 34
+    },
+    "terminationGracePeriodSeconds is 65 s, but must be at least 65.5 s: config.replica.drain_s (55.5 s)": {
+        "terminationGracePeriodSeconds": 65,
+        "config": {"replica": {"drain_s": 55.5}},
+    },
+    "config.defaults.deadline_s is 15 s, but must be less than 15 s: config.replica.drain_s (20 s) less 5 s": {
+        "config": {"replica": {"drain_s": 20}}
+    },
+    "config.defaults.deadline_s is 55 s, but must be less than 55 s: config.replica.lease_s (60 s) less 5 s": {
+        "config": {"defaults": {"deadline_s": 55}, "replica": {"drain_s": 61}}
+    },
+    "destinations.billing.deadline_s is 20 s, but must be less than 20 s: config.replica.drain_s (25 s) less 5 s": {
+        "destinations": {"billing": BILLING | {"deadline_s": 20}}
+    },
+    "destinations.billing.deadline_s is 90 s, but must be less than 85.5 s: config.replica.drain_s (90.5 s)": {
+        "destinations": {"billing": BILLING | {"deadline_s": "1.5 min"}},
+        "config": {"replica": {"drain_s": "1m30s500ms", "lease_s": "1h"}},
+    },
+    "autoscaling.minReplicas (9) is greater than autoscaling.maxReplicas (8)": {
+        "autoscaling": {"enabled": True, "minReplicas": 9}
+    },
+    "autoscaling.enabled needs autoscaling.targetCPU, autoscaling.metrics or autoscaling.keda.enabled": {
+        "autoscaling": {"enabled": True, "targetCPU": None}
+    },
+    "autoscaling.metrics and autoscaling.keda.enabled are both set": {
+        "autoscaling": {"enabled": True, "metrics": [BACKLOG], "keda": {"enabled": True}}
+    },
+    "autoscaling.keda needs autoscaling.keda.existingSecret or database.existingSecret": {
+        "database": {"existingSecret": ""},
+        "config": {"database": {"dsn": "host=db"}},
+        "autoscaling": {"enabled": True, "keda": {"enabled": True}},
+    },
+    "serviceMonitor.enabled needs service.enabled": {
+        "serviceMonitor": {"enabled": True},
+        "service": {"enabled": False},
+    },
+}
+
+
+@pytest.mark.parametrize("path", WRONG)
+def test_a_wrong_value_is_refused_by_its_path(engine: Engine, path: str) -> None:
+    with pytest.raises(RefusedError) as refused:
+        engine.render(DATABASE | WRONG[path])
+    text = str(refused.value)
+    whole, (above, _, key) = path.replace(".", "/"), path.rpartition(".")
+    assert f"'/{whole}'" in text or (f"at '{'/' * bool(above)}{above.replace('.', '/')}'" in text and key in text)
+
+
+@pytest.mark.parametrize("sentence", CONTRADICTORY)
+def test_a_contradiction_fails_the_render_with_a_sentence(engine: Engine, sentence: str) -> None:
+    with pytest.raises(RefusedError) as refused:
+        engine.render(DATABASE | CONTRADICTORY[sentence])
+    assert sentence in str(refused.value)
+
+
+def test_a_grace_period_that_is_just_long_enough_is_taken(engine: Engine) -> None:
+    assert engine.render(DATABASE | {"terminationGracePeriodSeconds": 35})

@@ -1,0 +1,57 @@
+"""`make chart-test`: the values of a released chart keep their effect."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.release.chart.helm import CHART, Engine
+from tests.release.chart.matrix import BACKLOG, DATABASE
+from tests.release.chart.pod import one
+
+RELEASED = Path(__file__).with_name("values-c051702.yaml")
+PERCENT = "targetCPUUtilizationPercentage"
+
+
+def utilization(percent):
+    return {
+        "type": "Resource",
+        "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": percent}},
+    }
+
+
+def metrics(rendered):
+    return one(rendered, "HorizontalPodAutoscaler", "relay")["spec"]["metrics"]
+
+
+def test_the_released_values_file_renders_like_the_defaults(engine: Engine):
+    assert engine.render(yaml.safe_load(RELEASED.read_text()) | DATABASE) == engine.render(DATABASE)
+
+
+@pytest.mark.parametrize(
+    ("autoscaling", "expected"),
+    [
+        ({PERCENT: 55}, [utilization(55)]),
+        ({PERCENT: 55, "metrics": [BACKLOG]}, [utilization(55), BACKLOG]),
+        ({PERCENT: None, "metrics": [BACKLOG]}, [BACKLOG]),
+    ],
+)
+def test_a_percentage_of_cpu_replaces_the_default_target(engine: Engine, autoscaling, expected):
+    assert metrics(engine.render(DATABASE | {"autoscaling": {"enabled": True, **autoscaling}})) == expected
+
+
+def test_keda_scales_by_the_percentage_too(engine: Engine):
+    rendered = engine.render(DATABASE | {"autoscaling": {"enabled": True, PERCENT: 55, "keda": {"enabled": True}}})
+    [_, cpu] = one(rendered, "ScaledObject", "relay")["spec"]["triggers"]
+    assert cpu == {"type": "cpu", "metricType": "Utilization", "metadata": {"value": "55"}}
+
+
+def test_an_upgrade_that_reuses_the_released_defaults_renders(engine: Engine, tmp_path: Path):
+    """`helm upgrade --reuse-values` puts the installed release's values in the place of the chart's."""
+    chart = shutil.copytree(CHART, tmp_path / "relay")
+    shutil.copy(RELEASED, chart / "values.yaml")
+    values = DATABASE | {"autoscaling": {"enabled": True}, "sync": {"retire": ["old"]}}
+    rendered = engine.render(values, chart)
+    assert metrics(rendered) == [utilization(70)]
+    assert "revisionHistoryLimit" not in one(rendered, "Deployment", "relay")["spec"]

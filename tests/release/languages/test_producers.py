@@ -1,0 +1,115 @@
+"""`make producers`: compiles and runs the producers' pages in languages other than Python.
+
+Debian: nodejs npm default-jdk-headless libpostgresql-jdbc-java golang-go golang-github-jackc-pgx-v4-dev
+ruby ruby-pg ruby-activerecord php-cli php-pgsql. npm installs the other packages for Node. A test fails
+if its language is not installed.
+"""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import psycopg
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.upgrade import script
+from tests.support.npm import modules
+from tests.support.pages import blocks, snippet
+from tests.system.producers.scenario import TRACEPARENT, assert_created
+
+DRIVERS = Path(__file__).parent / "producers"
+JDBC = "/usr/share/java/postgresql.jar"
+GO_CACHE = Path(__file__).parents[3] / ".cache" / "go"
+
+
+def page(folder: Path, name: str, language: str, *files: str) -> None:
+    """Writes the code of a page to the first of `files` in a folder, and copies the driver, which is the second."""
+    source, driver = files
+    (folder / source).write_text("\n".join(blocks(f"docs/produce/{name}.md", language)))
+    shutil.copy(DRIVERS / driver, folder)
+
+
+def run_program(shop: str, folder: Path, *command: str, **environment: str) -> None:
+    """Runs a program with the database `shop`, and checks that it prints only 1, the id of its first job."""
+    parts = {key: str(value) for key, value in conninfo_to_dict(shop).items()}
+    done = subprocess.run(
+        command,
+        cwd=folder,
+        env={
+            "PATH": os.environ["PATH"],
+            "HOME": str(folder),
+            "PGHOST": parts["host"],
+            "PGPORT": parts["port"],
+            "PGUSER": parts["user"],
+            "PGDATABASE": parts["dbname"],
+            "TRACEPARENT": TRACEPARENT,
+            **environment,
+        },
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    assert (done.stdout, done.stderr) == ("1\n", "")
+
+
+@pytest.mark.parametrize("client", ["pg", "knex", "drizzle", "sequelize"])
+def test_node(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
+    page(tmp_path, "node", "js", "page.mjs", "main.mjs")
+    (tmp_path / "node_modules").symlink_to(modules())
+    run_program(shop, tmp_path, "node", "main.mjs", client)
+    assert_created(shop_owner, compact=True)
+
+
+def test_java(shop: str, shop_owner: str, tmp_path: Path) -> None:
+    page(tmp_path, "java", "java", "Orders.java", "Main.java")
+    subprocess.run(["javac", "-d", tmp_path, *tmp_path.glob("*.java")], check=True)
+    run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", f"{tmp_path}:{JDBC}", "Main")
+    assert_created(shop_owner)
+
+
+def test_go(shop: str, shop_owner: str, tmp_path: Path) -> None:
+    page(tmp_path, "go", "go", "page.go", "main.go")
+    # Debian packages Go libraries for GOPATH, not as modules.
+    build = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(GO_CACHE)}
+    subprocess.run(["go", "build", "-o", "story", "page.go", "main.go"], cwd=tmp_path, env=build, check=True)
+    run_program(shop, tmp_path, "./story")
+    assert_created(shop_owner, compact=True)
+
+
+@pytest.mark.parametrize("client", ["pg", "active_record"])
+def test_ruby(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
+    page(tmp_path, "ruby", "ruby", "page.rb", "main.rb")
+    run_program(shop, tmp_path, "ruby", "main.rb", client)
+    assert_created(shop_owner, compact=True)
+
+
+def test_php(shop: str, shop_owner: str, tmp_path: Path) -> None:
+    page(tmp_path, "php", "php", "page.php", "main.php")
+    run_program(shop, tmp_path, "php", "main.php")
+    assert_created(shop_owner, compact=True)
+
+
+async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
+    [migration] = blocks("schema/README.md", "ruby")
+    (tmp_path / "outbox.sql").write_text(script())
+    (tmp_path / "outbox.rb").write_text(migration)
+    shutil.copy(DRIVERS / "migrate.rb", tmp_path)
+    run_program(new_database, tmp_path, "ruby", "migrate.rb")
+    assert (await compare(new_database)).verdict == "same"
+    assert await migrate(new_database) == []
+
+
+def test_the_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: Path) -> None:
+    code = snippet("docs/receive/deduplication.md", "javascript")
+    (tmp_path / "page.mjs").write_text(code)
+    (tmp_path / "short_timeout.mjs").write_text(code.replace("'5s'", "'100ms'"))
+    (tmp_path / "node_modules").symlink_to(modules())
+    shutil.copy(DRIVERS / "receiver.mjs", tmp_path)
+    with psycopg.connect(new_database, autocommit=True) as connection:
+        connection.execute(snippet("docs/receive/deduplication.md", "table").encode())
+        connection.execute("CREATE TABLE account AS SELECT 0 AS balance")
+    run_program(new_database, tmp_path, "node", "receiver.mjs")

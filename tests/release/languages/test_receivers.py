@@ -1,0 +1,67 @@
+"""`make receivers`: runs the receivers of docs/receive in languages other than Python.
+
+Debian: nodejs npm default-jdk-headless libpostgresql-jdbc-java libjackson2-databind-java libjetty9-java
+libspring-web-servlet-java libspring-jdbc-java golang-go golang-github-jackc-pgx-v4-dev puma ruby-pg ruby-railties
+ruby-activerecord. npm installs the packages for Node. A test fails if its language is not installed.
+"""
+
+import os
+import shutil
+import subprocess
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.conftest import Connection
+from tests.release.languages.test_producers import GO_CACHE
+from tests.support.npm import modules
+from tests.support.replica import Installation
+from tests.system.docs.programs import Program, check, page
+
+DRIVERS = Path(__file__).parent / "receivers"
+JARS = ":".join(
+    str(jar)
+    for name in ("jackson-*", "jetty9-*", "postgresql", "servlet-api", "spring3-*", "commons-logging")
+    for jar in Path("/usr/share/java").glob(f"{name}.jar")
+)
+NODE = ("express@5", "pg@8", "standardwebhooks@1")
+
+Check = Callable[[Program], Awaitable[None]]
+
+
+@pytest.fixture
+async def run(sandbox: Sandbox, tmp_path: Path, database: str, connection: Connection) -> AsyncIterator[Check]:
+    """Check one program with a replica."""
+    installation = Installation(sandbox, tmp_path, database)
+    yield lambda program: check({"shop": program}, sandbox, installation, connection)
+    await installation.close()
+
+
+async def test_express(run: Check, tmp_path: Path) -> None:
+    page("express", tmp_path, {"shop.mjs": None})
+    (tmp_path / "node_modules").symlink_to(modules("receivers", NODE))
+    await run(Program(tmp_path, ("node", "shop.mjs"), {}))
+
+
+async def test_go(run: Check, tmp_path: Path) -> None:
+    page("go", tmp_path, {"shop.go": None})
+    # Debian packages Go libraries for GOPATH, not as modules.
+    build = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(GO_CACHE)}
+    subprocess.run(["go", "build", "-o", "shop", "shop.go"], cwd=tmp_path, env=build, check=True)  # noqa: ASYNC221
+    await run(Program(tmp_path, ("./shop",), {}))
+
+
+async def test_spring(run: Check, tmp_path: Path) -> None:
+    page("spring", tmp_path, {"HooksController.java": None})
+    shutil.copy(DRIVERS / "Main.java", tmp_path)
+    compiler = ["javac", "-parameters", "--release", "8", "-Xlint:-options", "-cp", JARS]
+    subprocess.run([*compiler, "Main.java", "HooksController.java"], cwd=tmp_path, check=True)  # noqa: ASYNC221
+    await run(Program(tmp_path, ("java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JARS}", "Main"), {}))
+
+
+async def test_rails(run: Check, tmp_path: Path) -> None:
+    page("rails", tmp_path, {"models.rb": "models", "hooks_controller.rb": "controller"})
+    shutil.copy(DRIVERS / "config.ru", tmp_path)
+    await run(Program(tmp_path, ("puma", "--port", "{port}", "config.ru"), {"RAILS_ENV": "production"}))

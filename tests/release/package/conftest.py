@@ -1,0 +1,1 @@
+from tests.system.package.conftest import built  # noqa: F401

@@ -1,0 +1,132 @@
+"""`make package-test`: installs the wheel into a clean environment for every Python on this machine, and runs the demo.
+
+`QUICK=1` uses only the oldest and the newest Python. Not part of the core suite, because every dependency is downloaded
+and installed for each Python.
+"""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from relay import __version__
+from tests.support.pages import inline_code, table
+from tests.support.pythons import pythons
+from tests.system.package.build import ROOT, Built, unpack
+
+pytestmark = pytest.mark.timeout(400)
+
+
+@dataclass(frozen=True)
+class Installed:
+    """An environment with the wheel and its dependencies; `run` starts programs in an empty folder."""
+
+    environment: Path
+    folder: Path
+
+    def run(self, *argv: str, timeout_s: float = 120) -> str:
+        """Returns the output of a program; fails if its exit code is not 0."""
+        clean = {
+            name: text for name, text in os.environ.items() if not name.startswith(("PYTHON", "RELAY_", "VIRTUAL"))
+        }
+        done = subprocess.run(
+            [str(self.environment / "bin" / argv[0]), *argv[1:]],
+            cwd=self.folder, env=clean, capture_output=True, text=True, timeout=timeout_s, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+
+PYTHONS = pythons()
+if os.environ.get("QUICK"):
+    by_age = sorted(PYTHONS, key=lambda name: [int(part) for part in name.split()[0].split(".")])
+    PYTHONS = {name: PYTHONS[name] for name in (by_age[0], by_age[-1])}
+
+
+@pytest.fixture(scope="module", params=list(PYTHONS.values()), ids=list(PYTHONS))
+def installed(
+    request: pytest.FixtureRequest, built: Built, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Installed]:
+    home = tmp_path_factory.mktemp("installed")
+    (home / "folder").mkdir()
+    subprocess.run([request.param, "-m", "venv", str(home / "environment")], check=True)
+    installed = Installed(home / "environment", home / "folder")
+    uv = f"{Path(sys.executable).parent}/uv"
+    install = [uv, "pip", "install", "--quiet", "--compile-bytecode", "--python", str(installed.environment)]
+    subprocess.run([*install, "--require-hashes", "-r", str(ROOT / "requirements-demo.txt")], check=True)
+    subprocess.run([*install, "--no-deps", "--no-index", str(built.wheel)], check=True)
+    yield installed
+    shutil.rmtree(home)
+
+
+def test_the_requirements_cover_the_wheels_dependencies(installed: Installed) -> None:
+    assert "No broken requirements" in installed.run("python", "-m", "pip", "check")
+
+
+def test_the_imported_package_is_the_wheels(installed: Installed) -> None:
+    place = installed.run("python", "-c", "import relay; print(relay.__file__)").strip()
+    assert Path(place).is_relative_to(installed.environment)
+
+
+def test_relay_prints_its_version(installed: Installed) -> None:
+    assert installed.run("relay", "--version") == f"relay, version {__version__}\n"
+
+
+def test_the_module_runs_as_the_command(installed: Installed) -> None:
+    assert installed.run("python", "-m", "relay", "--version") == f"relay, version {__version__}\n"
+
+
+def test_a_plain_installation_can_export_traces(installed: Installed) -> None:
+    endpoint = "import os; os.environ['OTEL_EXPORTER_OTLP_ENDPOINT'] = 'http://127.0.0.1:9'"
+    code = f"{endpoint}; from relay.telemetry import otlp; print(type(otlp.traces('one')).__name__)"
+    assert installed.run("python", "-c", code) == "Traces\n"
+
+
+def test_the_demo_keeps_the_promise(installed: Installed) -> None:
+    output = installed.run("relay", "demo", "--seconds", "5", "--json")
+    summary = json.loads(output.splitlines()[-1])
+    assert (summary["lost"], summary["inversions"], summary["killed_replicas"]) == (0, 0, 1)
+    assert summary["delivered"] > 0
+
+
+def test_the_stand_runs_without_make(installed: Installed) -> None:
+    start = [f"{installed.environment}/bin/python", "-m", "relay.local.stand"]
+    with subprocess.Popen(start, cwd=installed.folder, stdout=subprocess.PIPE, text=True) as stand:
+        assert stand.stdout is not None
+        while stand.stdout.readline() != "Ctrl-C ends both\n":
+            assert stand.poll() is None
+        assert installed.run("python", "-m", "relay.local.stand", "psql", "-Atc", "SELECT 42") == "42\n"
+        stand.send_signal(signal.SIGINT)
+    assert stand.returncode == 0
+
+
+def typed(way: str) -> str:
+    """Returns the first command in the row `way` of the page's table, with `--version` in place of `run`."""
+    [row] = [cells for cells in table("docs/deploy/installing.md", "with") if cells[0] == way]
+    return inline_code(row[1])[0].removesuffix(" run") + (" --version" if row[1].startswith("`uvx") else "")
+
+
+@pytest.mark.parametrize(("way", "program"), [("uv", None), ("pipx", "relay")])
+def test_a_tool_of_python_installs_the_relay(built: Built, tmp_path: Path, way: str, program: str | None) -> None:
+    uv = Path(sys.executable).parent
+    clone = unpack(built, tmp_path)
+    environment = {
+        **{name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL"))},
+        "PATH": f"{tmp_path}/bin:{uv}:{os.environ['PATH']}",
+        "PIPX_HOME": str(tmp_path / "pipx"),
+        "PIPX_BIN_DIR": str(tmp_path / "bin"),
+    }
+    command = f"uvx {typed(way)}" if way == "pipx" else typed(way)
+    done = subprocess.run(
+        ["bash", "-ec", f"{command}; {program} --version" if program else command],
+        cwd=clone, env=environment, capture_output=True, text=True, timeout=300, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.stdout.endswith(f"version {__version__}\n")

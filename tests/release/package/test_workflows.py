@@ -1,0 +1,24 @@
+"""`make package-test`: actionlint reads the workflows. It takes too long for the core suite."""
+
+import json
+import subprocess
+
+from tests.support import npm
+from tests.system.package.test_repository import WORKFLOWS
+
+LINT = """
+import { readFileSync } from 'node:fs';
+import { createLinter } from '%s/actionlint/node.mjs';
+const lint = await createLinter();
+const found = process.argv.slice(1).flatMap((file) => lint(readFileSync(file, 'utf8'), file));
+console.log(JSON.stringify(found.map(({ file, line, kind, message }) => ({ file, line, kind, message }))));
+"""
+
+
+def test_actionlint_accepts_the_workflows() -> None:
+    argv = ["node", "--input-type=module", "--eval", LINT % npm.modules(), *map(str, WORKFLOWS)]
+    done = subprocess.run(argv, capture_output=True, text=True, check=True)
+    # The package is older than these runners, and than the variables of a repository.
+    outdated = ("runner-label", 'undefined variable "vars"')
+    found = [f"{each['file']}:{each['line']} {each['kind']}: {each['message']}" for each in json.loads(done.stdout)]
+    assert [each for each in found if not any(word in each for word in outdated)] == []

@@ -1,0 +1,33 @@
+"""Released versions of the relay, taken from the repository's history and installed with their own dependencies."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+#: The commit of each release, and the number of its last migration.
+RELEASES = {"c051702": 9, "1bb7ded": 32}
+
+
+def installed(commit: str) -> Path:
+    """Returns a folder with the files of a release, and its `.venv`. Both are kept for the next run."""
+    folder = ROOT / ".cache" / "releases" / commit
+    if (folder / ".ready").exists():
+        return folder
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"this checkout does not have the commit {commit}; run `git fetch --unshallow`")
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=folder, check=True)
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", ".venv"], cwd=folder, check=True)
+    python, requirements = ["--python", ".venv/bin/python"], ["--quiet", "--require-hashes", "-r", "requirements.txt"]
+    # As in the Makefile: uv is faster, but does not read pip's configuration.
+    uv = [sys.executable, "-m", "uv", "pip", "install", *python, *requirements]
+    if subprocess.run(uv, cwd=folder, check=False).returncode:
+        subprocess.run([sys.executable, "-m", "pip", *python, "install", *requirements], cwd=folder, check=True)
+    (folder / ".ready").touch()
+    return folder

@@ -1,0 +1,43 @@
+"""Records the surfaces of the working tree as those of a release: `make surfaces`."""
+
+import argparse
+import asyncio
+import sys
+import tempfile
+from pathlib import Path
+
+from relay.local.sandbox import Sandbox
+from tests.release.upgrade.surfaces import lists
+from tests.release.upgrade.surfaces.declared import declared
+from tests.release.upgrade.surfaces.observed import observed
+from tests.support.postgres import Postgres
+
+
+def find() -> set[str]:
+    """Returns the surfaces of the working tree."""
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, tempfile.TemporaryDirectory() as folder:
+        return declared() | asyncio.run(observed(sandbox, postgres, Path(folder)))
+
+
+def main() -> None:
+    """Writes the list, unless it exists, breaks an earlier one, or would lack the keys of a command or route."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("release", help="the name of the list: a version or a commit")
+    file = lists.FOLDER / f"{parser.parse_args().release}.txt"
+    if file.exists():
+        sys.exit(f"{file} exists, and a release is recorded once: name the new one with RELEASE=")
+    found = find()
+    faults = [
+        f"{each.name} has what is now missing: {lost}" for each in lists.releases() for lost in each.missing(found)
+    ]
+    faults += [
+        f"the scenario gets no JSON from {name}: add it to commands.py or server.py" for name in lists.unvisited(found)
+    ]
+    if faults:
+        sys.exit("\n".join(faults))
+    lists.write(file, found)
+    print(f"wrote {file}")  # noqa: T201
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,126 @@
+"""The database of each release is migrated while that release's own replicas and three producers run.
+
+make upgrade
+"""
+
+import asyncio
+import random
+from pathlib import Path
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.upgrade import script
+from tests.integration.schema.rows import column, connected, rows, value
+from tests.release.upgrade.checkout import RELEASES, installed
+from tests.stress.rollout.load import out_of_order
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+
+STORED = {
+    "job": "starts_with(topic, 'stored.')",
+    "attempt": "replica = 'gone'",
+    "operation": "actor = 'operator'",
+    "destination": "name = 'archive'",
+}
+# Schema 9 lets producers use every topic.
+TOPICS = {9: ["order.paid", "relay.switched"], 32: ["order.paid"]}
+INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES (%s, %s, %s, '{}')"
+
+
+class Producers:
+    """Business transactions that stay open for up to 150 ms after their INSERT, so that they always overlap."""
+
+    def __init__(self, dsn, topics):
+        self.committed = []
+        self.warnings = []
+        self.stopping = False
+        self._dsn, self._topics = dsn, topics
+
+    async def produce(self, name):
+        rng = random.Random(name)
+        async with connected(self._dsn) as connection:
+            connection.add_notice_handler(lambda notice: self.warnings.append(notice.message_primary))
+            # The server fails an INSERT that waits a second for a lock, however slow the test's own process is.
+            await connection.execute("SET ROLE outbox_producer; SET lock_timeout = '1s'")
+            while not self.stopping:
+                key = f"{name}-{len(self.committed)}"
+                async with connection.transaction():
+                    await connection.execute(INSERT, (rng.choice(self._topics), f"{name}-{rng.randrange(8)}", key))
+                    await connection.execute("SELECT pg_sleep(%s)", [rng.uniform(0.01, 0.15)])
+                self.committed.append(key)
+
+
+async def stored_rows(connection, columns):
+    """Returns the stored rows as text, with the columns that the release has."""
+    found = {}
+    for table, condition in STORED.items():
+        query = sql.SQL("SELECT ROW({})::text FROM {} WHERE {} ORDER BY 1").format(
+            sql.SQL(", ").join(map(sql.Identifier, columns[table])), sql.Identifier("outbox", table), sql.SQL(condition)
+        )
+        found[table] = await rows(connection, query)
+        assert found[table]
+    return found
+
+
+async def with_the_command(dsn, _schema):
+    await migrate(dsn)
+
+
+async def with_another_tool(dsn, schema):
+    async with await psycopg.AsyncConnection.connect(dsn) as connection:
+        await connection.execute(script(schema).encode())
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])
+@pytest.mark.parametrize(("commit", "schema"), RELEASES.items())
+async def test_a_release_is_migrated_under_load(
+    sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade
+):
+    release = await asyncio.to_thread(installed, commit)
+    old = Installation(sandbox, tmp_path, new_database, python=str(release / ".venv" / "bin" / "python"))
+    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
+    old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
+    assert (await old.command("migrate")).code == 0
+
+    async def more_are_delivered():
+        await receiver.wait_for(len(receiver.answered) + 60)
+
+    async with connected(new_database) as connection:
+        assert await value(connection, "SELECT max(version) FROM outbox.migration") == schema
+        await connection.execute(Path(__file__).with_name("stored.sql").read_bytes())
+        names = "SELECT attname FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0"
+        columns = {table: await column(connection, names, f"outbox.{table}") for table in STORED}
+        before = await stored_rows(connection, columns)
+
+        assert (await old.command("sync")).code == 0
+        replicas = await old.start_two()
+        producers = Producers(new_database, TOPICS[schema])
+        async with asyncio.TaskGroup() as group:
+            for name in range(3):
+                group.create_task(producers.produce(name))
+            await more_are_delivered()
+            await upgrade(new_database, schema)
+            await more_are_delivered()
+            producers.stopping = True
+
+        assert (await compare(new_database)).verdict == "same"
+        assert producers.warnings == []
+        unrouted = "SELECT count(*) FROM outbox.job WHERE status = 'unrouted' AND topic <> 'stored.unrouted'"
+        assert await value(connection, unrouted) == 0
+        await receiver.wait_for(2 * len(producers.committed))
+        assert [await replica.stop() for replica in replicas] == [0, 0]
+        assert await stored_rows(connection, columns) == before
+
+    for name in ("billing", "search"):
+        arrivals = [each for each in receiver.arrivals if each.path == f"/{name}"]
+        assert sorted(each.key for each in arrivals) == sorted(producers.committed)
+        assert out_of_order(arrivals) == []
+    if upgrade is with_the_command:
+        # The release's commands and new replicas work on today's schema, too.
+        assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]
+        assert await (await old.start("later")).stop() == 0
+    await old.close()

@@ -1,0 +1,132 @@
+"""`make chaos SECONDS=60 SEED=1`: producers, three replicas and a receiver, under faults drawn from a seed.
+
+The oracle is content when every committed job is final or stands visibly behind a dead one, every lane whose
+producers lock their entity was delivered in strict order, no two jobs of a lane ran at any sampled instant, no claim
+overtook a job it could see, no request began while a live replica had one for another job of the lane open, nothing
+had to be healed, and nothing arrived twice but what was in flight when something was killed. Every change that an event
+of the relay reports has its event, and no event lacks its change. Every third fault kills all of PostgreSQL at once,
+with claims that are not on its disk; in a minute it must have forgotten some, or the run shows nothing of that. Exit
+code 1 and the reasons, if not.
+"""
+
+import argparse
+import asyncio
+import json
+import random
+import shutil
+import sys
+from pathlib import Path
+
+from psycopg import AsyncConnection
+
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.stress.chaos import oracle
+from tests.stress.chaos.drain import drained
+from tests.stress.chaos.faults import Faults
+from tests.stress.chaos.fleet import Fleet
+from tests.stress.chaos.producers import LOCKED, LOOSE, Producer
+from tests.stress.chaos.receiver import Receiver
+from tests.stress.chaos.sampler import Sampler
+from tests.support.postgres import Postgres
+
+REPLICAS = ["replica-a", "replica-b", "replica-c"]
+# So long that a request outlives a crash of the database: answers take up to 0.6 of it.
+DEADLINE_S = 5.0
+SLOW_S = 0.6 * DEADLINE_S
+LEASE_S = 10.5
+# Reclaim takes a lapsed row at its second look, some two seconds after the first.
+RECLAIM_S = 4.0
+DRAIN_S, GRACE_S = 10.5, 21
+# A crash is to find claims that are in memory alone: the log's writer would write them within 0.2 s.
+SERVER = {"fsync": "off", "wal_writer_delay": "10s"}
+TELLING_S = 60
+
+
+async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> oracle.Verdict:
+    """One run; the verdict."""
+    dsn = postgres.create_database("chaos")
+    await migrate(dsn)
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        for file in ("history.sql", "changes.sql"):
+            await connection.execute((Path(__file__).parent / file).read_bytes())
+        for key in LOCKED + LOOSE:
+            await connection.execute(b"INSERT INTO chaos.entity VALUES (%s)", (key,))
+    receiver = Receiver(seed, hang_s=1.3 * DEADLINE_S, slow_s=SLOW_S)
+    runner = await receiver.start()
+    fleet = Fleet(
+        sandbox, dsn, receiver.port, REPLICAS,
+        replica={"lease_s": LEASE_S, "drain_s": DRAIN_S, "termination_grace_s": GRACE_S},
+        defaults={"deadline_s": DEADLINE_S, "failing_after_s": 0.5, "blocked_after_s": 1},
+        destinations={"events": {
+            "url": f"http://127.0.0.1:{receiver.port}/events", "topics": ["relay.*"], "on_dead": "skip",
+            "secrets": [{"env": "CHAOS_SECRET"}],
+        }},
+    )  # fmt: skip
+    await fleet.sync()
+    for name in REPLICAS:
+        await fleet.start(name)
+    producers = [Producer(dsn, f"{seed}-{n}") for n in range(4)]
+    faults = Faults(postgres, dsn, fleet, receiver, f"{seed}-faults", freeze_s=LEASE_S + RECLAIM_S)
+    sampler = Sampler(dsn)
+    async with asyncio.TaskGroup() as group:
+        group.create_task(sampler.run())
+        for producer in producers:
+            group.create_task(producer.run())
+        await faults.run(seconds)
+        sampler.stopping = True
+        for producer in producers:
+            producer.stopping = True
+    receiver.calm = True
+    # Half of the runs redrive the dead first; the others end with lanes standing.
+    finished = await drained(dsn, redrives=random.Random(f"{seed}-drain").random() < 0.5)
+    # A replica may write an event at any time, which would arrive while the oracle reads.
+    await fleet.stop()
+    verdict = oracle.Verdict(seed, kills=faults.kills, in_flight_at_kills=faults.in_flight_at_kills)
+    if not finished:
+        verdict.faults.append("some jobs were neither final nor blocked by a dead job 90 s after the last fault")
+    verdict.repeatable = faults.repeatable
+    verdict.crashes, verdict.forgotten_claims = faults.crashes, faults.forgotten_claims
+    if seconds >= TELLING_S and not verdict.forgotten_claims:
+        verdict.faults.append(f"{verdict.crashes} crashes of the database forgot no claim: the run does not test that")
+    verdict.samples, verdict.doubled = sampler.samples, sampler.doubled
+    verdict.healed = fleet.events("lane_healed")
+    if crashes := fleet.events("loop_crashed") + fleet.events("attempt_crashed"):
+        verdict.faults.append(f"{crashes} crashes in the replicas' logs")
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        await oracle.judge(connection, receiver.arrivals, verdict, fleet)
+        await oracle.judge_events(connection, verdict)
+    await runner.cleanup()
+    committed, rolled_back = sum(p.committed for p in producers), sum(p.rolled_back for p in producers)
+    print(f"faults: {' '.join(faults.done)}")
+    print(f"producers: {committed} transactions committed, {rolled_back} rolled back; redriven {faults.redriven}")
+    print(f"replicas: lost leases {fleet.events('lease_lost')}, reclaimed {fleet.events('job_reclaimed')}")
+    return verdict
+
+
+def main() -> None:
+    """Runs, prints the verdict, and exits with 1 when the oracle is not content."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=int, default=60)
+    parser.add_argument("--seed", type=int, default=None)
+    parser.add_argument("--json", action="store_true")
+    parser.add_argument("--keep", type=Path, help="folder for the replicas' logs when the oracle is not content")
+    arguments = parser.parse_args()
+    seed = arguments.seed if arguments.seed is not None else random.SystemRandom().randrange(10**6)
+    print(f"seed {seed}", flush=True)
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=SERVER) as postgres:
+        verdict = asyncio.run(run(sandbox, postgres, arguments.seconds, seed))
+        if verdict.faults and arguments.keep:
+            for log in sandbox.path.glob("*.log"):
+                shutil.copy(log, arguments.keep)
+    for fault in verdict.faults[:40]:
+        print(f"NOT HELD: {fault}")
+    figures = {key: value for key, value in verdict.as_json().items() if key not in {"faults", "repeatable"}}
+    print("  ".join(f"{key} {value}" for key, value in figures.items()))
+    if arguments.json:
+        print(json.dumps({**figures, "faults": len(verdict.faults)}))
+    sys.exit(1 if verdict.faults else 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,120 @@
+"""A crash of all of PostgreSQL while claims are in its memory alone; and which of them it forgot."""
+
+import asyncio
+import json
+import os
+import random
+import signal
+import time
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+from psycopg import AsyncConnection
+
+from relay.errors import RelayError
+from tests.stress.chaos.producers import INSERT, LOCK, LOCKED
+from tests.stress.chaos.receiver import Receiver
+from tests.support.postgres import Postgres
+
+_PATIENCE_S = 2.0
+_LOOK_S = 0.002
+_UNORDERED, _ENTITIES = 4, 3
+# Outcomes of requests that were answered so shortly before the crash may not be written.
+_WRITTEN_S = 0.5
+_SLOW = json.dumps({"slow": True})
+_LOG_WRITER = b"SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"
+# What runs as the server has it in memory, up to where its log reaches, and how far that is on the disk.
+_LOOK = b"""
+SELECT clock_timestamp(), pg_current_wal_insert_lsn() - '0/0', pg_current_wal_flush_lsn() - '0/0',
+       ARRAY(SELECT id FROM outbox.job WHERE status = 'running' ORDER BY id),
+       ARRAY(SELECT claims FROM outbox.job WHERE status = 'running' ORDER BY id)
+"""
+# The record of a claim is written in the claim's transaction: a crash keeps both or neither. A claim that was made
+# after the crash may have the same number.
+_FORGOTTEN = b"""
+SELECT r.id
+  FROM unnest(%s::bigint[], %s::integer[]) AS r (id, claims)
+ WHERE NOT EXISTS (SELECT
+                     FROM chaos.history h
+                    WHERE h.job_id = r.id AND h.claims = r.claims AND h.status = 'running' AND h.at <= %s)
+"""
+
+
+@dataclass(frozen=True)
+class Look:
+    """What a server that is about to be killed has in its memory: jobs that run, by id, with their claims."""
+
+    at: datetime
+    ids: list[int]
+    claims: list[int]
+
+
+async def crash(postgres: Postgres, dsn: str, receiver: Receiver, rng: random.Random) -> tuple[set[int], int]:
+    """Kills every process of PostgreSQL and starts it again; the jobs in flight then, and how many claims it forgot.
+
+    Its log's writer is stopped a while before, and the kill comes when a claim has been made that is not on the disk.
+    The jobs claimed last are such that their first requests are answered slowly, and later ones are not.
+    """
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        [[writer]] = await (await connection.execute(_LOG_WRITER)).fetchall()
+        os.kill(writer, signal.SIGSTOP)
+        await asyncio.sleep(rng.uniform(0.2, 1.5))
+        await _insert(connection, rng)
+        look = await _last_look(connection)
+        kill(postgres)
+    killed_s = time.monotonic()
+    await asyncio.sleep(rng.uniform(0.0, 0.5))
+    in_flight = {*look.ids, *receiver.unsettled(killed_s - _WRITTEN_S)}
+    await asyncio.to_thread(start, postgres)
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        forgotten = await (await connection.execute(_FORGOTTEN, (look.ids, look.claims, look.at))).fetchall()
+    return in_flight, len(forgotten)
+
+
+def kill(postgres: Postgres) -> None:
+    """`kill -9` of the server and of all its processes; none has time to write anything."""
+    server = postgres.pid
+    if server is None:
+        raise RelayError("PostgreSQL does not run")
+    children = [int(each) for each in Path(f"/proc/{server}/task/{server}/children").read_text().split()]
+    for pid in (server, *children):
+        os.kill(pid, signal.SIGKILL)
+    postgres.kill()
+
+
+def start(postgres: Postgres) -> None:
+    """Starts it again, once the kernel has taken back the shared memory of those that were killed."""
+    give_up_s = time.monotonic() + 10 * _PATIENCE_S
+    while True:
+        try:
+            return postgres.start()
+        except RelayError:
+            if time.monotonic() > give_up_s:
+                raise
+        time.sleep(0.1)
+
+
+async def _insert(connection: AsyncConnection, rng: random.Random) -> None:
+    """A burst: jobs without an entity, and pairs of entities of which nothing waits behind an open transaction."""
+    async with connection.transaction():
+        for _ in range(_UNORDERED):
+            await connection.execute(INSERT, (None, _SLOW, 1))
+        for entity in sorted(rng.sample(LOCKED, _ENTITIES)):
+            await connection.execute(LOCK, (entity,))
+            for _ in range(2):
+                await connection.execute(INSERT, (entity, _SLOW, 1))
+
+
+async def _last_look(connection: AsyncConnection) -> Look:
+    """Looks until a claim has been made since the look before that is not on the disk, 2 s at most."""
+    end_s = time.monotonic() + _PATIENCE_S
+    before: set[tuple[int, int]] = set()
+    reached = 0
+    while True:
+        [(at, inserted, flushed, ids, claims)] = await (await connection.execute(_LOOK)).fetchall()
+        running = set(zip(ids, claims, strict=True))
+        if time.monotonic() > end_s or (before and running - before and flushed <= reached):
+            return Look(at, ids, claims)
+        before, reached = running, inserted
+        await asyncio.sleep(_LOOK_S)

@@ -1,0 +1,241 @@
+"""One history: random moves, each made while every other statement is blocked, and then only claims."""
+
+import random
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from relay.database.store.jobs import Store
+from relay.model.delivery import Settlement
+from relay.model.destination import Destination, RetryPolicy
+from tests.integration.database.jobs import reclaim
+from tests.stress.histories.harness import REPLICAS, Actor, Harness
+from tests.stress.histories.operator import Operator
+from tests.stress.histories.replica import LOST_RACES, Record, Replica
+from tests.stress.histories.stop_points import STOP_POINTS, stop_points
+
+_INSERT = b"INSERT INTO outbox.job (destination, topic, entity_key, payload, priority) VALUES (%s, 't', %s, '{}', %s)"
+_EXPIRE = b"""
+UPDATE outbox.job
+   SET locked_until = now() - interval '1 s'
+ WHERE id = ANY (ARRAY(SELECT id FROM outbox.job WHERE destination = %s AND status = 'running' FOR UPDATE SKIP LOCKED))
+   AND (id = %s OR %s)
+RETURNING id, claims
+"""
+_ATTEMPTS = b"SELECT attempts FROM outbox.job WHERE id = %s"
+
+
+class History:
+    """History `number` of a seed. Its destination has a name of its own, so histories share the table.
+
+    A `silent` history ends without a new job, which would unblock a stranded lane. Half of these have a `scenario`: a
+    lower id is committed late while an operator ends the job that its lane waits for; see `_begin_scenario`.
+    """
+
+    def __init__(self, harness: Harness, seed: int, number: int) -> None:
+        self.rng = random.Random(f"{seed}-{number}")
+        self.silent = number % 2 == 0
+        self.scenario = number % 4 == 0
+        self.name = f"h{number}"
+        self.record = Record()
+        self._harness = harness
+        self._lanes = [f"e{n}" for n in range(self.rng.choice([1, 1, 1, 2, 3]))]
+        self._sweep = self._store(harness.sweeper, REPLICAS)
+        self._open: list[int] = [0 for _ in harness.producers]
+        self._policy = Destination(
+            self.name,
+            "http://127.0.0.1/",
+            on_dead=self.rng.choice(["block", "skip"]),
+            retry=RetryPolicy(max_attempts=self.rng.choice([1, 3])),
+        )
+        self._replicas = [
+            Replica(n, self._store(claimer, n), self._store(settler, n), self._policy, self.record, self.rng)
+            for n, (claimer, settler) in enumerate(zip(harness.claimers, harness.settlers, strict=True))
+        ]
+
+        self._operator = Operator(
+            self.name,
+            harness.operator.database,
+            self._store(harness.operator, REPLICAS + 1),
+            harness.control,
+            self.record,
+            self.rng,
+        )
+
+    def _store(self, actor: Actor, number: int) -> Store:
+        return Store(actor.database, locked_by=f"{self.name}-{number}", lease_s=600.0)
+
+    async def run(self) -> None:
+        """Makes the moves and ends the history. `record` has the moves and the faults."""
+        if self.scenario:
+            await self._begin_scenario()
+            steps = self.rng.randint(0, 8)
+        else:
+            for _ in range(self.rng.randint(2, 4)):
+                await self._insert_now()
+            steps = self.rng.randint(12, 30)
+        for step in range(steps):
+            await self._move(producing=not self.silent or (step < steps // 2 and not self.scenario))
+        await self._end()
+
+    async def _move(self, *, producing: bool) -> None:
+        harness = self._harness
+        moves: list[tuple[int, Callable[[], Awaitable[None]]]] = []
+        # A settle during a claim is the case that matters most.
+        eager = 20 if any(actor.task for actor in harness.claimers) else 5
+        for replica in self._replicas:
+            if harness.claimers[replica.number].task is None:
+                moves.append((5, partial(self._claim, replica)))
+            if harness.settlers[replica.number].task is None and replica.held:
+                moves.append((eager, partial(self._settle, replica)))
+        if any(actor.closed is not None for actor in harness.actors):
+            moves.append((7, self._open_one))
+        if any(replica.held or replica.unknown for replica in self._replicas):
+            moves.append((3, self._expire))
+        if harness.sweeper.task is None and self.record.expired:
+            moves.append((5, self._reclaim))
+        if harness.operator.task is None:
+            moves.append((6, self._operate))
+        if producing:
+            moves.append((6, self._produce))
+        [(_, move)] = self.rng.choices(moves, [weight for weight, _ in moves])
+        await move()
+
+    async def _begin(
+        self, actor: Actor, work: Callable[[], Awaitable[None]], what: str, *statements: str, stops: float = 0.4
+    ) -> None:
+        stop = self.rng.choice(stop_points(*statements)) if self.rng.random() < stops else None
+        self.record.moves.append(f"{what}{'' if stop is None else f', to pause at {STOP_POINTS[stop].name}'}")
+
+        async def guarded() -> None:
+            try:
+                await work()
+            except LOST_RACES as conflict:
+                self.record.moves.append(f"{what}: {type(conflict).__name__}")
+                self.record.tally["conflicts"] += 1
+
+        await self._harness.start(actor, guarded(), stop)
+
+    async def _claim(self, replica: Replica) -> None:
+        free, width = self.rng.randint(1, 3), self.rng.randint(1, 6)
+
+        async def work() -> None:
+            await replica.claim(free, width)
+
+        what = f"{replica.number} claims {free} of {width}"
+        await self._begin(self._harness.claimers[replica.number], work, what, "claim", "claim_few", stops=0.8)
+
+    async def _settle(self, replica: Replica) -> None:
+        outcomes = replica.outcomes()
+        what = f"{replica.number} settles {[(s.job.id, s.status, s.holds_lane, s.chain) for s in outcomes]}"
+        settler = self._harness.settlers[replica.number]
+        await self._begin(settler, lambda: replica.settle(outcomes), what, "settle", "settle_done", "settle_lanes")
+
+    async def _expire(self) -> None:
+        replica = self.rng.choice([replica for replica in self._replicas if replica.held or replica.unknown])
+        job = self.rng.choice(replica.held + replica.unknown)
+        found = await (await self._harness.control.execute(_EXPIRE, (self.name, job.id, False))).fetchall()
+        self.record.expired |= {(row[0], row[1]) for row in found}
+        self.record.moves.append(f"the lease of {[row[0] for row in found]} expires")
+        if job in replica.unknown:
+            replica.unknown.remove(job)
+        # Half of the results are lost, as by a killed process, and the others come late.
+        elif found and self.rng.random() < 0.5:
+            replica.held.remove(job)
+
+    async def _reclaim(self) -> None:
+        async def work() -> None:
+            found = await reclaim(self._sweep, self._policy)
+            self.record.tally["reclaimed"] += len(found)
+            self.record.moves.append(f"has reclaimed {[each.id for each in found]}")
+            await self._judge_deaths([each.id for each in found if each.status == "dead"])
+
+        await self._begin(self._harness.sweeper, work, "reclaims", "reclaim", "settle_lanes")
+
+    async def _judge_deaths(self, ids: list[int]) -> None:
+        """Checks that a job only dies of an expired lease after one attempt more than its budget."""
+        for id_ in ids:
+            row = await (await self._harness.control.execute(_ATTEMPTS, (id_,))).fetchone()
+            if row and row[0] <= self._policy.retry.max_attempts:
+                self.record.faults.append(f"job {id_} died of an expired lease at attempt {row[0]}")
+
+    async def _operate(self) -> None:
+        if action := await self._operator.action():
+            what, work, statements = action
+            await self._begin(self._harness.operator, work, what, *statements, stops=0.7)
+
+    async def _produce(self) -> None:
+        n = self.rng.randrange(len(self._open))
+        producer = self._harness.producers[n]
+        if self._open[n] and self.rng.random() < 0.6:
+            await self._finish_producer(n, commits=self.rng.random() < 0.85)
+        else:
+            lane = self.rng.choice(self._lanes)
+            await producer.execute(_INSERT, (self.name, lane, self.rng.choice([1, 1, 2])))
+            self._open[n] += 1
+            self.record.moves.append(f"producer {n} inserts into {lane}")
+            if self.rng.random() < 0.5:
+                await self._finish_producer(n, commits=True)
+
+    async def _finish_producer(self, n: int, *, commits: bool) -> None:
+        producer = self._harness.producers[n]
+        await (producer.commit() if commits else producer.rollback())
+        self._open[n] = 0
+        self.record.moves.append(f"producer {n} {'commits' if commits else 'rolls back'}")
+        await self._harness.quiet()
+
+    async def _begin_scenario(self) -> None:
+        """Ends the job that a lane waits for by an operation that is paused between two statements.
+
+        Meanwhile a lower id is committed, runs and ends. Its settle may be paused as well.
+        """
+        [replica, *_], lane, dies = self._replicas, self._lanes[0], self._policy.on_dead == "block"
+        await self._harness.producers[0].execute(_INSERT, (self.name, lane, 1))
+        self._open[0] = 1
+        self.record.moves.append(f"producer 0 inserts into {lane}")
+        for _ in range(self.rng.choice([1, 2, 3])):
+            await self._harness.control.execute(_INSERT, (self.name, lane, 1))
+        await replica.claim(1, 6, certain=True)
+        [first], replica.held = replica.held, []
+        await replica.settle([Settlement(first, "dead", holds_lane=True) if dies else Settlement(first, "pending")])
+        what, work, statements = self._operator.ends(first.id, dead=dies)
+        await self._begin(self._harness.operator, work, what, *statements, stops=0.9)
+        await self._finish_producer(0, commits=True)
+        await replica.claim(1, 6, certain=True)
+        if replica.held:
+            [late], replica.held = replica.held, []
+            outcome = Settlement(late, "done", chain=self.rng.random() < 0.5)
+            settler = self._harness.settlers[replica.number]
+            await self._begin(
+                settler,
+                lambda: replica.settle([outcome]),
+                f"0 settles {late.id}",
+                "settle_done",
+                "settle_lanes",
+                stops=0.8,
+            )
+
+    async def _insert_now(self) -> None:
+        lane = self.rng.choice(self._lanes)
+        await self._harness.control.execute(_INSERT, (self.name, lane, self.rng.choice([1, 1, 2])))
+
+    async def _open_one(self) -> None:
+        actor = self.rng.choice([actor for actor in self._harness.actors if actor.closed is not None])
+        self.record.moves.append(f"actor {actor.number} continues")
+        await self._harness.open(actor)
+
+    async def _end(self) -> None:
+        """Settles or reclaims all running jobs, and then claims until there are no more."""
+        for n in range(len(self._open)):
+            await self._finish_producer(n, commits=not self.silent)
+        await self._harness.join()
+        if not self.silent:
+            await self._insert_now()
+        self.record.moves.append("the end")
+        for replica in self._replicas:
+            await replica.finish()
+        await self._harness.control.execute(_EXPIRE, (self.name, 0, True))
+        while await reclaim(self._sweep, self._policy):
+            pass
+        while any([await replica.claim(64, 64, certain=True) for replica in self._replicas]):
+            for replica in self._replicas:
+                await replica.finish()

@@ -1,0 +1,109 @@
+"""One replica in a history, which claims and settles jobs."""
+
+import random
+from collections import Counter
+from dataclasses import dataclass, field
+
+from psycopg import errors
+
+from relay.database.connection.faults import CONFLICTS
+from relay.database.store.jobs import Store
+from relay.model.claim import Range
+from relay.model.delivery import Job, Settlement
+from relay.model.destination import Destination
+from tests.integration.database.jobs import settled_ids
+
+# With one snapshot for both statements of a settle, a lock on a changed row fails with this error too.
+LOST_RACES = (*CONFLICTS, errors.SerializationFailure)
+
+
+@dataclass
+class Record:
+    """The moves of a history and its faults. `expired` has the (id, claims) of expired leases."""
+
+    moves: list[str] = field(default_factory=list)
+    faults: list[str] = field(default_factory=list)
+    expired: set[tuple[int, int]] = field(default_factory=set)
+    tally: Counter[str] = field(default_factory=Counter)
+
+
+class Replica:
+    """Claims on one connection and settles on another, like the relay's two loops.
+
+    `held` are its running jobs. `unknown` are those whose claim got no reply, so it does not know of them.
+    """
+
+    def __init__(
+        self, number: int, claims: Store, settles: Store, policy: Destination, record: Record, rng: random.Random
+    ) -> None:
+        self.number = number
+        self.held: list[Job] = []
+        self.unknown: list[Job] = []
+        self._claims = claims
+        self._settles = settles
+        self._policy = policy
+        self._record = record
+        self._rng = rng
+
+    async def claim(self, free: int, width: int, *, certain: bool = False) -> bool:
+        """Claims jobs. Returns whether there were any. The reply may be lost unless `certain`."""
+        ranges = [
+            Range(self._policy.name, priority, free, width, retries=retries)
+            for priority in (0, 1, 2, 3)
+            for retries in (False, True)
+        ]
+        if not certain and self._rng.random() < 0.3:
+            jobs, _ = await self._claims.claim_few(self._policy.name, width=width)
+        else:
+            jobs = (await self._claims.claim(ranges, payload_bytes=1 << 30)).jobs
+        self._record.tally["claims"] += 1
+        if not certain and self._rng.random() < 0.1:
+            self.unknown += jobs
+            self._record.tally["lost claims"] += len(jobs)
+            self._record.moves.append(f"{self.number} has claimed {[job.id for job in jobs]}, but the reply is lost")
+            return bool(jobs)
+        self.held += jobs
+        self._record.moves.append(f"{self.number} has claimed {[job.id for job in jobs]}")
+        return bool(jobs)
+
+    def outcomes(self) -> list[Settlement]:
+        """Takes some of its running jobs and returns a random outcome for each."""
+        batch = self._rng.sample(self.held, self._rng.randint(1, len(self.held)))
+        self.held = [job for job in self.held if job not in batch]
+        return [self._outcome(job) for job in batch]
+
+    def _outcome(self, job: Job) -> Settlement:
+        chance, chain = self._rng.random(), self._rng.random() < 0.5
+        if chance < 0.14:
+            return Settlement(job, "pending")
+        if chance < 0.22:
+            return Settlement(job, "pending", charged=False)
+        if chance < 0.36:
+            blocks = self._policy.on_dead == "block"
+            return Settlement(job, "dead", holds_lane=blocks, chain=chain and not blocks)
+        return Settlement(job, "done", chain=chain)
+
+    async def settle(self, outcomes: list[Settlement]) -> None:
+        """Settles these outcomes. After a conflict the jobs stay running and are settled another time."""
+        try:
+            settled = await self._settles.settle(outcomes)
+        except LOST_RACES:
+            self.held += [s.job for s in outcomes]
+            raise
+        self.held += settled.started
+        record, written = self._record, settled_ids(settled)
+        record.tally["settles"] += 1
+        record.tally["chained"] += len(settled.started)
+        record.moves.append(
+            f"{self.number} has settled {sorted(written)}, started {[job.id for job in settled.started]}"
+        )
+        for job in (s.job for s in outcomes if s.job.id not in written):
+            record.tally["late results"] += 1
+            if (job.id, job.claims) not in record.expired:
+                record.faults.append(f"the result of job {job.id} was refused, but its lease had not expired")
+
+    async def finish(self) -> None:
+        """Delivers its running jobs."""
+        while self.held:
+            held, self.held = self.held, []
+            await self.settle([Settlement(job, "done") for job in held])

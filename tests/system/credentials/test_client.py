@@ -1,0 +1,83 @@
+"""httpx over the relay's connections."""
+
+import asyncio
+import gzip
+import ssl
+from collections.abc import AsyncIterator
+
+import httpx
+import pytest
+import trustme
+from aiohttp import web
+
+from relay.http.sender import Sender
+from relay.model.destination import Destination
+from tests.support.receiver import Arrival, Receiver
+from tests.unit.http.receiver import keep_answering, receiving
+
+SHOP = Destination("shop", "https://shop.invalid/secret-path", deadline_s=5)
+
+
+def client(sender: Sender, destination: Destination = SHOP) -> httpx.AsyncClient:
+    """An ordinary client."""
+    return httpx.AsyncClient(transport=sender.client_transport(destination))
+
+
+async def test_any_request_of_httpx_arrives_and_is_answered(sender: Sender, receiver: Receiver) -> None:
+    async def answer(arrival: Arrival) -> web.StreamResponse:
+        headers = {"Content-Encoding": "gzip", "X-Seen": arrival.headers["X-Own"]}
+        return web.Response(status=201, body=gzip.compress(arrival.body * 5_000), headers=headers)
+
+    receiver.answer = answer
+    async with client(sender) as ours:
+        for method in ("GET", "PUT", "POST"):
+            response = await ours.request(method, receiver.url("/a?b=c"), headers={"X-Own": method}, content=b"ab")
+            assert (response.status_code, response.headers["x-seen"], response.content) == (201, method, b"ab" * 5_000)
+
+    async def chunks() -> AsyncIterator[bytes]:
+        yield b"a"
+        yield b"b"
+
+    async with client(sender) as ours:
+        assert (await ours.post(receiver.url(), headers={"X-Own": "1"}, content=chunks())).content == b"ab" * 5_000
+    assert receiver.arrivals[0].path == "/a"
+
+
+@pytest.mark.parametrize(
+    ("settings", "error", "text"),
+    [
+        ({"egress": "public"}, httpx.ConnectError, "127.0.0.1 is outside the destination's egress policy (public)"),
+        ({"deadline_s": 0.05}, httpx.TimeoutException, "timed out after 0.05 s while waiting for the response"),
+    ],
+)
+async def test_the_rules_for_deliveries_apply(
+    sender: Sender, receiver: Receiver, settings: dict[str, object], error: type[Exception], text: str
+) -> None:
+    async def never(_: Arrival) -> web.StreamResponse:
+        await asyncio.sleep(0.2)
+        return web.Response()
+
+    receiver.answer = never
+    destination = Destination("shop", "https://shop.invalid/", **settings)  # type: ignore[arg-type]
+    async with client(sender, destination) as ours:
+        with pytest.raises(error) as caught:
+            await ours.get(receiver.url("/secret-path"))
+    assert text in str(caught.value)
+    assert "secret-path" not in str(caught.value)
+
+
+async def test_a_header_with_a_line_break_and_head_are_refused(sender: Sender, receiver: Receiver) -> None:
+    async with client(sender) as ours:
+        with pytest.raises(httpx.LocalProtocolError):
+            await ours.get(receiver.url(), headers={"X-Own": "a\r\nX-Injected: 1"})
+        with pytest.raises(httpx.LocalProtocolError):
+            await ours.head(receiver.url())
+    assert receiver.arrivals == []
+
+
+async def test_a_certificate_is_verified(sender: Sender) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    trustme.CA().issue_cert("localhost").configure_cert(context)
+    async with receiving(keep_answering, tls=context) as server, client(sender) as ours:
+        with pytest.raises(httpx.ConnectError, match="not trusted"):
+            await ours.get(f"https://localhost:{server.port}/")

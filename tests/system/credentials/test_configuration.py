@@ -1,0 +1,223 @@
+"""Every form of credential is accepted as documented, and refused by name, without its value, if it is wrong."""
+
+import json
+import pprint
+import re
+import traceback
+from pathlib import Path
+
+import pytest
+import yaml
+
+from relay.config import renewed, warnings
+from relay.config.changes import Configuration, difference
+from relay.model.destination import OAuth2
+from tests.support.pages import snippet
+from tests.unit.config.conftest import Load, Refused
+
+SHOP = "destinations: {shop: {url: 'https://shop.example', %s}}"
+SHOP_KEY = "destinations.shop"
+HIDDEN = "hunter2-hidden"
+ASCII = "may contain only visible ASCII characters, and spaces and tabs between them"
+OUTSIDE = "is outside the destination's egress policy (public)"
+UNSENT = "has {timestamp}, which no header has: set"
+PLAIN = "plain http to a.example: use https, or set"
+URL = "token_url: 'https://a.example'"
+OAUTH2 = "client_id: relay, client_secret: {env: K}"
+
+
+@pytest.mark.parametrize(
+    ("keys", "why"),
+    [
+        (f"signatures: [{{preset: {HIDDEN}, secret: {{env: K}}}}]",
+         "signatures[0].preset: must be 'github', 'shopify', 'slack' or 'stripe'"),
+        ("signatures: [{secret: {env: K}}]", "signatures[0].header: not set, and there is no default"),
+        (f"signatures: [{{preset: github, secret: {HIDDEN}}}]",
+         "signatures[0].secret: a secret is given by reference: {env: NAME} or {file: PATH}"),
+        ("signatures: [{preset: github, secret: {env: NOPE}}]",
+         "signatures[0].secret: environment variable NOPE is not set or empty"),
+        (f"signatures: [{{preset: github, secret: {{env: K}}, algorithm: {HIDDEN}}}]",
+         "signatures[0].algorithm: must be 'sha256', 'sha512' or 'sha1'"),
+        (f"signatures: [{{header: X-A, secret: {{env: K}}, content: '{{body}}{{{HIDDEN.replace('-', '_')}}}'}}]",
+         "signatures[0].content: has an unknown field; the fields here are {body}, {timestamp}, {id}"),
+        ("signatures: [{header: X-A, secret: {env: K}, content: '{id}'}]",
+         "signatures[0].content: does not contain {body}: anybody could replace the payload of a signed request"),
+        ("signatures: [{header: X-A, secret: {env: K}, prefix: '{body}'}]",
+         "signatures[0].prefix: has an unknown field; the fields here are {timestamp}, {id}"),
+        ("signatures: [{header: X-A, secret: {env: K}, content: '{timestamp}{body}'}]",
+         f"signatures[0].content: {UNSENT} {SHOP_KEY}.signatures[0].timestamp_header"),
+        ("signatures: [{header: webhook-signature, secret: {env: K}}]",
+         "signatures[0].header: header 'webhook-signature' is set by the relay and cannot be replaced"),
+        ("signatures: [{preset: github, secret: {env: K}}, {header: x-hub-signature-256, secret: {env: K}}]",
+         "signatures[1].header: is the same header as destinations.shop.signatures[0].header"),
+        ("signatures: [{preset: github, secret: {env: K}}], headers: {X-HUB-signature-256: a}",
+         "signatures[0].header: is the same header as destinations.shop.headers.X-HUB-signature-256"),
+        ("signatures: [{preset: github, secret: {env: K}}], signed: false",
+         "signatures: 1 listed, but destinations.shop.signed is false; remove one of the two"),
+        ("signed: false, auth: {}", "auth: has no form; write one of bearer, basic and oauth2"),
+        ("signed: false, auth: {bearer: {env: K}, basic: {username: a, password: {env: K}}}",
+         "auth: has bearer and basic; write one of bearer, basic and oauth2"),
+        (f"signed: false, auth: {{bearer: {HIDDEN}}}",
+         "auth.bearer: a secret is given by reference: {env: NAME} or {file: PATH}"),
+        ("signed: false, auth: {bearer: {env: BROKEN}}",
+         f"auth.bearer: the value of header 'Authorization' {ASCII}"),
+        ("signed: false, auth: {basic: {username: 'a:b', password: {env: K}}}",
+         "auth.basic.username: contains a colon, which ends the user in HTTP Basic"),
+        ("signed: false, auth: {bearer: {env: K}}, headers: {authorization: {env: K}}",
+         "auth: is the same header as destinations.shop.headers.authorization"),
+        (f"signed: false, headers: {{Authorization: {{env: K}}}}, auth: {{oauth2: {{{URL}, {OAUTH2}}}}}",
+         "auth: is the same header as destinations.shop.headers.Authorization"),
+        (f"signed: false, auth: {{oauth2: {{token_url: 'http://a.example', {OAUTH2}}}}}",
+         f"auth.oauth2.token_url: {PLAIN} {SHOP_KEY}.insecure_http to true (it is false)"),
+        (f"signed: false, egress: public, auth: {{oauth2: {{token_url: 'https://10.0.0.1', {OAUTH2}}}}}",
+         f"auth.oauth2.token_url: 10.0.0.1 {OUTSIDE}; {SHOP_KEY}.egress does not allow it"),
+        (f"signed: false, auth: {{oauth2: {{{OAUTH2}}}}}", "auth.oauth2.token_url: not set, and there is no default"),
+        (f"signed: false, auth: {{oauth2: {{token_url: 'https://a.example', {OAUTH2}, auth_style: {HIDDEN}}}}}",
+         "auth.oauth2.auth_style: must be 'header', 'header_unencoded' or 'body'"),
+    ],
+)  # fmt: skip
+def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: Refused, keys: str, why: str) -> None:
+    [line] = refused(SHOP % keys, K=HIDDEN, BROKEN=f"{HIDDEN}\nX-Injected: 1")
+    assert line == f"relay.yaml:1: {SHOP_KEY}.{why}"
+
+
+@pytest.mark.parametrize(
+    "url", [HIDDEN, f"ftp://{HIDDEN}", f"https://{HIDDEN}@a.example", f"https://a.example/#{HIDDEN}"]
+)
+def test_a_secret_that_is_no_url_is_refused_without_its_value(refused: Refused, url: str) -> None:
+    [line] = refused("destinations: {shop: {url: {env: K}, signed: false}}", K=url)
+    advice = "not a URL that can be sent to; expected https://HOST/PATH, without user, password or fragment"
+    assert line == f"relay.yaml:1: destinations.shop.url: env K: {advice}"
+
+
+def test_a_secret_url_is_checked_like_any_other(refused: Refused) -> None:
+    [line] = refused("destinations: {shop: {url: {env: K}, signed: false}}", K=f"http://a.example/{HIDDEN}")
+    assert line.startswith("relay.yaml:1: destinations.shop.url: plain http to a.example: use https")
+    [line] = refused("destinations: {shop: {url: {env: NOPE}, signed: false}}")
+    assert line == "relay.yaml:1: destinations.shop.url: environment variable NOPE is not set or empty"
+
+
+def test_destinations_with_secret_urls_are_compared_too(loaded: Load) -> None:
+    each = (f"{name}: {{url: {{env: {name.upper()}}}, signed: false, topics: [a]}}" for name in "abc")
+    text = f"destinations: {{{', '.join(each)}}}"
+    [warning] = warnings(loaded(text, A=f"https://a.example/{HIDDEN}", B="https://a.example/"))
+    assert warning.startswith("destinations.a and destinations.b have common topics")
+    assert HIDDEN not in warning
+
+
+@pytest.mark.parametrize(
+    ("auth", "header"),
+    [
+        ("{bearer: {file: TOKEN}}", "Bearer abc.def"),
+        ("{basic: {username: Aladdin, password: {env: PASSWORD}}}", "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="),
+        ("{basic: {username: {env: USERNAME}, password: {env: PASSWORD}}}", "Basic TcO8bGxlcjpvcGVuIHNlc2FtZQ=="),
+    ],
+)
+def test_tokens_and_passwords_become_a_header(loaded: Load, tmp_path: Path, auth: str, header: str) -> None:
+    (tmp_path / "token").write_text("abc.def\n")
+    text = SHOP % f"signed: false, auth: {auth.replace('TOKEN', str(tmp_path / 'token'))}"
+    [shop] = loaded(text, PASSWORD="open sesame", USERNAME="Müller").resolved_destinations()
+    assert shop.headers == (("Authorization", header),)
+
+
+def test_oauth2_takes_every_key(loaded: Load) -> None:
+    more = "token_url: {env: URL}, scope: a b, audience: c, auth_style: body"
+    [shop] = loaded(
+        SHOP % f"signed: false, auth: {{oauth2: {{{OAUTH2}, {more}}}}}", K="s", URL="https://a.example/t"
+    ).resolved_destinations()
+    assert shop.oauth2 == OAuth2("https://a.example/t", "relay", "s", "a b", "c", "body")
+    assert shop.headers == (("Authorization", ""),)
+
+
+def test_a_changed_credential_is_reported_by_its_key(loaded: Load) -> None:
+    def configuration(secret: str) -> Configuration:
+        settings = loaded(
+            f"""
+            destinations:
+              a: {{url: {{env: U}}, signatures: [{{preset: github, secret: {{env: K}}}}], auth: {{bearer: {{env: K}}}}}}
+              b:
+                url: https://b.example
+                signed: false
+                auth: {{oauth2: {{token_url: 'https://c.example', {OAUTH2}}}}}
+            """,
+            K=secret,
+            U=f"https://a.example/{secret}",
+        )
+        return Configuration(settings, settings.resolved_destinations())
+
+    assert difference(configuration("one"), configuration("one")) == []
+    assert difference(configuration("one"), configuration("two")) == [
+        "destinations.a.auth.bearer", "destinations.a.signatures", "destinations.a.url",
+        "destinations.b.auth.oauth2.client_secret",
+    ]  # fmt: skip
+
+
+def test_secrets_can_be_renewed_whatever_the_file_now_contains(loaded: Load, tmp_path: Path) -> None:
+    files = {name: tmp_path / name for name in ("a", "b", "c")}
+    each = (
+        f"{name}: {{url: 'https://{name}.example', signed: false, auth: {{bearer: {{file: {file}}}}}}}"
+        for name, file in files.items()
+    )
+    for file in files.values():
+        file.write_text("one")
+    before = loaded(f"database: {{dsn: 'host=h'}}\ndestinations: {{{', '.join(each)}}}")
+    destinations = before.resolved_destinations()
+    (tmp_path / "relay.yaml").write_text("nonsense")
+    files["a"].write_text("two")
+    files["b"].unlink()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("RELAY_CONFIG", raising=False)
+        found = renewed(before, destinations)
+    # The missing file of one destination does not keep the others from theirs.
+    assert [dict(each.headers)["Authorization"] for each in found] == ["Bearer two", "Bearer one", "Bearer one"]
+
+
+def test_no_repr_and_no_crash_report_has_a_credential(loaded: Load) -> None:
+    settings = loaded(
+        f"""
+        destinations:
+          shop:
+            url: {{env: U}}
+            secrets: [{{env: A}}]
+            signatures: [{{preset: stripe, secret: {{env: K}}}}]
+            auth: {{oauth2: {{token_url: {{env: U}}, {OAUTH2}}}}}
+          mail: {{url: 'https://a.example', signed: false, auth: {{basic: {{username: a, password: {{env: K}}}}}}}}
+        """,
+        K=HIDDEN, U=f"https://a.example/{HIDDEN}", A="whsk_" + "QUJD" * 10 + "QUI=",
+    )  # fmt: skip
+    destinations = settings.resolved_destinations()
+
+    def crash() -> None:
+        kept = settings, destinations, settings.origin
+        raise RuntimeError(len(kept))
+
+    try:
+        crash()
+    except RuntimeError as error:
+        report = "".join(traceback.TracebackException.from_exception(error, capture_locals=True).format())
+    shown = (
+        report
+        + repr(settings)
+        + pprint.pformat(destinations)
+        + str(settings.model_dump())
+        + settings.model_dump_json(fallback=repr)
+    )
+    assert "destinations = " in report
+    for form in (HIDDEN, "QUJDQUJD", "ABCABC", json.dumps(HIDDEN)):
+        assert form not in shown
+
+
+def test_the_page_shows_each_form(loaded: Load, tmp_path: Path) -> None:
+    text = snippet("docs/reference/configuration.md", "credentials")
+    secrets = dict.fromkeys(re.findall(r"env: (\w+)", text), "https://hooks.example/secret")
+    secrets |= {name: "whsec_" + "QUJD" * 8 for name in secrets if name.endswith("_SIGNING")}
+    secrets |= {name: "whsk_" + "QUJD" * 10 + "QUI=" for name in secrets if name.endswith("_ED25519")}
+    for path in re.findall(r"file: (/\S+?)[ }]", text):
+        (tmp_path / Path(path).name).write_text("token")
+        text = text.replace(path, str(tmp_path / Path(path).name))
+    found = {each.name: each for each in loaded(text, **secrets).resolved_destinations()}
+    shown = yaml.safe_load(text)["destinations"]
+    assert found.keys() == shown.keys()
+    assert {form for each in shown.values() for form in each.get("auth", {})} == {"bearer", "basic", "oauth2"}
+    presets = {each.get("preset") for keys in shown.values() for each in keys.get("signatures", [])}
+    assert presets == {"github", "shopify", "slack", "stripe", None}

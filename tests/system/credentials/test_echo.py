@@ -1,0 +1,118 @@
+"""Each kind of credential that a receiver or a proxy repeats is missing in what the relay stores and shows."""
+
+import base64
+import json
+
+import pytest
+from aiohttp import web
+
+from relay.http.sender import Sender
+from relay.model.delivery import Answer, Failure, Result
+from relay.model.destination import Destination
+from relay.operator.ping import ping
+from relay.rules.decide import decide
+from relay.rules.request import headers
+from tests.support.receiver import Arrival
+from tests.system.credentials.conftest import Setting
+from tests.unit.config.conftest import SECRET as SIGNING_SECRET
+from tests.unit.config.conftest import Load
+from tests.unit.http.receiver import Connection, receiving
+from tests.unit.rules.test_decide import JOB
+
+BEARER = "auth: {bearer: {env: K}}"
+CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, client_secret: {env: K}}}"
+
+
+def configured(loaded: Load, keys: str, secret: str) -> Destination:
+    """A destination with these keys; `{env: K}` is `secret`."""
+    text = f"destinations: {{shop: {{url: 'http://127.0.0.1:1/hooks', secrets: [{{env: S}}], {keys}}}}}"
+    [destination] = loaded(text, K=secret).resolved_destinations()
+    return destination
+
+
+def stored(result: Result, destination: Destination) -> Failure:
+    """What `outbox.attempt` gets."""
+    failure = decide(JOB, result, destination, duration_s=0, rng=0, now_epoch_s=0).failure
+    assert failure is not None
+    return failure
+
+
+async def test_the_credentials_that_a_proxy_repeats_are_withheld(loaded: Load, sender: Sender) -> None:
+    async def proxy(connection: Connection) -> None:
+        head, _ = await connection.request()
+        [line] = [each for each in head.splitlines() if each.startswith(b"Proxy-Authorization")]
+        body = b"%b (%b)" % (line, base64.b64decode(line.split()[-1]))
+        await connection.write(b"HTTP/1.1 407 No\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+
+    async with receiving(proxy) as server:
+        shop = configured(loaded, "proxy: {env: K}", f"http://relay:p%40ss%3Aword@127.0.0.1:{server.port}")
+        result = await sender.send(shop, headers(JOB, shop, 0), JOB.body)
+    assert stored(result, shop).response == b"Proxy-Authorization: Basic [withheld] (relay:[withheld])"
+
+
+@pytest.mark.parametrize(
+    ("keys", "secret", "repeated"),
+    [
+        (BEARER, "s3cr3t", "s3cr3t"),
+        ("auth: {basic: {username: relay, password: {env: K}}}", "hunter2", "hunter2"),
+        ("auth: {basic: {username: a, password: {env: K}}}", "xy", "YTp4eQ=="),
+        ("auth: {basic: {username: {env: K}, password: {env: S}}}", "key-as-the-user", "key-as-the-user"),
+        ("headers: {X-Key: {env: K}}", "hunter2", "hunter2"),
+        ("headers: {X-Key: {env: K}}", "correct horse staple", "correct horse staple"),
+        ("headers: {Authorization: {env: K}}", "Token hunter2", "hunter2"),
+        ("headers: {Authorization: {env: K}}", "Basic cmVsYXk6aHVudGVyMg==", "hunter2"),
+        ("headers: {Authorization: {env: K}}", "Basic not-in-base64", "not-in-base64"),
+        ("headers: {Cookie: {env: K}}", "theme=dark; session=value-of-a-cookie; a=b", "value-of-a-cookie"),
+        ("proxy: {env: K}", "http://key-as-the-user@proxy.example:3128", "key-as-the-user"),
+        ("signatures: [{preset: github, secret: {env: K}}]", "key-of-an-hmac", "key-of-an-hmac"),
+        (BEARER, "s3cr3t", SIGNING_SECRET.removeprefix("whsec_")),
+        (CLIENT, "secret-of-a-client", "secret-of-a-client"),
+    ],
+)
+def test_each_kind_of_credential_is_withheld(loaded: Load, keys: str, secret: str, repeated: str) -> None:
+    answer = Answer(401, {}, f"no: {repeated}!".encode())
+    assert stored(answer, configured(loaded, keys, secret)).response == b"no: [withheld]!"
+
+
+def test_a_short_header_value_is_no_credential(loaded: Load) -> None:
+    shop = configured(loaded, "headers: {X-Mode: {env: K}}", "live")
+    assert stored(Answer(400, {}, b"not delivered"), shop).response == b"not delivered"
+
+
+def test_a_redacted_response_fits_into_its_column(loaded: Load) -> None:
+    response = stored(Answer(401, {}, b"s3cr3t, " * 512), configured(loaded, BEARER, "s3cr3t")).response
+    assert response == (b"[withheld], " * 512)[:4096]
+
+
+@pytest.mark.parametrize(
+    ("status", "name", "value", "end"),
+    [
+        (429, "retry-after", "Bearer S3cr3t", "a date: 'Bearer [withheld]'"),
+        (429, "retry-after", "too many requests with the S3cr3t", "a date: 'too many requests with the [wi'"),
+        (302, "location", "https://S3cr3t.login.example/", "redirect to host [withheld].login.example not followed"),
+    ],
+)
+def test_a_credential_in_a_quoted_header_is_withheld(
+    loaded: Load, status: int, name: str, value: str, end: str
+) -> None:
+    assert stored(Answer(status, {name: value}, b""), configured(loaded, BEARER, "S3cr3t")).detail.endswith(end)
+
+
+async def test_an_access_token_is_withheld_from_body_and_detail(oauth: Setting) -> None:
+    async def repeat(arrival: Arrival) -> web.StreamResponse:
+        value = arrival.headers["Authorization"]
+        return web.Response(status=302, text=value, headers={"Location": f"https://{value.split()[1]}.example"})
+
+    oauth.receiver.answer = repeat
+    failure = stored(await oauth.send(), oauth.destination())
+    assert failure.response == b"Bearer [withheld]"
+    assert failure.detail == "302 Found, redirect to host [withheld].example not followed"
+
+
+async def test_a_ping_that_succeeds_shows_no_access_token(oauth: Setting) -> None:
+    async def repeat(arrival: Arrival) -> web.StreamResponse:
+        return web.json_response({"Authorization": arrival.headers["Authorization"]})
+
+    oauth.receiver.answer = repeat
+    pinged = await ping([oauth.destination()], "shop")
+    assert (pinged.status, json.loads(pinged.response)) == (200, {"Authorization": "Bearer [withheld]"})

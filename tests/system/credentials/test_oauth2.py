@@ -1,0 +1,279 @@
+"""Access tokens by OAuth 2.0 client credentials, from oauthlib's server."""
+
+import asyncio
+import ssl
+import time
+from pathlib import Path
+from urllib.parse import parse_qs
+
+import pytest
+import trustme
+from aiohttp import web
+
+from relay.http import tokens
+from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.destination import Tls
+from tests.support.receiver import Arrival, status
+from tests.system.credentials.conftest import Setting
+from tests.system.credentials.provider import ID, SECRET
+from tests.unit.http.receiver import Connection, receiving
+
+DELIVERED = 204
+# The deadline of the request that waits, or that of the fetch, which may have begun earlier.
+HUNG = {"no response before the deadline", "timed out after 0.3 s while waiting for the response"}
+
+
+def outcome(result: Result) -> int | str:
+    """The status, or why there is no response, without the provider's address."""
+    if isinstance(result, Answer):
+        return result.status
+    assert result.error_class is ErrorClass.TOKEN
+    assert result.detail.startswith("no access token from 127.0.0.1:")
+    return result.detail.partition(": ")[2]
+
+
+def refused(arrivals: list[Arrival]) -> int:
+    """How many requests the receiver answered with 401."""
+    return sum(arrival.status == 401 for arrival in arrivals)
+
+
+@pytest.mark.parametrize("auth_style", ["header", "body"])
+async def test_a_request_has_a_token_of_the_provider(oauth: Setting, auth_style: str) -> None:
+    oauth.oauth2 = {"auth_style": auth_style, "scope": "read write", "audience": "https://shop.example"}
+    assert outcome(await oauth.send()) == DELIVERED
+    [fetch], [delivery] = oauth.identity.arrivals, oauth.receiver.arrivals
+    form = parse_qs(fetch.body.decode())
+    assert (form["scope"], form["audience"]) == (["read write"], ["https://shop.example"])
+    assert ("Authorization" in fetch.headers, "client_secret" in form) == (auth_style == "header", auth_style == "body")
+    assert [delivery.headers["Authorization"]] == [f"Bearer {token}" for token in oauth.provider.tokens]
+
+
+async def test_200_requests_without_a_token_fetch_one(oauth: Setting) -> None:
+    assert {outcome(each) for each in await asyncio.gather(*(oauth.send() for _ in range(200)))} == {DELIVERED}
+    assert len(oauth.identity.arrivals) == 1
+    # All of them find at the same time that it is no longer valid.
+    oauth.provider.revoke()
+    assert {outcome(each) for each in await asyncio.gather(*(oauth.send() for _ in range(200)))} == {DELIVERED}
+    assert len(oauth.identity.arrivals) == 2
+
+
+async def test_a_token_is_renewed_before_it_expires(oauth: Setting) -> None:
+    oauth.provider.expires_in = 1
+    while len(oauth.identity.arrivals) < 3:
+        assert outcome(await oauth.send()) == DELIVERED
+    assert refused(oauth.receiver.arrivals) == 0
+
+
+async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
+    oauth: Setting, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tokens, "RENEWED_AT", 0.0)
+    assert outcome(await oauth.send()) == DELIVERED
+    never = asyncio.Event()
+
+    async def hang(arrival: Arrival) -> web.StreamResponse:
+        await never.wait()
+        return await oauth.provider.answer(arrival)
+
+    oauth.identity.answer = hang
+    for _ in range(3):
+        assert outcome(await oauth.send()) == DELIVERED
+    await oauth.identity.wait_arrived(2)
+    never.set()
+    assert len(oauth.identity.arrivals) == 2
+
+
+async def test_a_failed_renewal_is_not_repeated_at_once(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tokens, "RENEWED_AT", 0.0)
+    assert outcome(await oauth.send()) == DELIVERED
+    oauth.identity.answer = status(503)
+    await oauth.send()
+    await oauth.identity.wait_for(2)
+    for _ in range(5):
+        assert outcome(await oauth.send()) == DELIVERED
+    assert len(oauth.identity.arrivals) == 2
+
+
+async def test_a_401_renews_the_token_and_repeats_the_request(oauth: Setting) -> None:
+    await oauth.send()
+    oauth.provider.revoke()
+    assert outcome(await oauth.send()) == DELIVERED
+    arrivals = oauth.receiver.arrivals
+    assert [(each.status, each.headers["Relay-Attempt"]) for each in arrivals] == [(204, "1"), (401, "1"), (204, "1")]
+
+
+async def test_a_refused_token_leads_to_one_more_request(oauth: Setting) -> None:
+    oauth.receiver.answer = status(401)
+    assert outcome(await oauth.send()) == 401
+    assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (2, 2)
+    # A new token for each of the next ones would be no use either.
+    assert [outcome(await oauth.send()) for _ in range(3)] == [401] * 3
+    assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (5, 2)
+
+
+async def test_a_provider_that_is_down_after_a_401_is_named(oauth: Setting) -> None:
+    await oauth.send()
+    oauth.provider.revoke()
+    oauth.identity.answer = status(503)
+    assert outcome(await oauth.send()) == "status 503"
+
+
+async def test_a_wrong_client_secret_is_named_and_not_shown(oauth: Setting) -> None:
+    oauth.oauth2 = {"client_secret": "wrong-secret-of-a-client"}
+    assert outcome(await oauth.send()) == "401 invalid_client"
+    assert oauth.receiver.arrivals == []
+
+
+async def test_an_unreachable_provider_is_named(oauth: Setting) -> None:
+    oauth.oauth2 = {"token_url": "http://127.0.0.1:1/secret-path"}
+    assert outcome(await oauth.send()) == "cannot connect to 127.0.0.1:1: Connection refused"
+
+
+async def test_the_next_request_asks_a_failed_provider_again(oauth: Setting) -> None:
+    async def flap(arrival: Arrival) -> web.StreamResponse:
+        if len(oauth.identity.arrivals) % 2:
+            return web.Response(status=502, text=SECRET)
+        return await oauth.provider.answer(arrival)
+
+    oauth.identity.answer = flap
+    found = []
+    for _ in range(4):
+        found.append(outcome(await oauth.send()))
+        oauth.provider.revoke()
+    assert found == ["status 502", DELIVERED, "status 502", DELIVERED]
+
+
+async def test_fetching_and_sending_share_one_deadline(oauth: Setting) -> None:
+    never = asyncio.Event()
+
+    async def late(arrival: Arrival) -> web.StreamResponse:
+        await asyncio.sleep(0.3)
+        return await oauth.provider.answer(arrival)
+
+    async def hang(_: Arrival) -> web.StreamResponse:
+        await never.wait()
+        return web.Response()
+
+    oauth.identity.answer, oauth.receiver.answer = late, hang
+    result = await oauth.send(deadline_s=0.8)
+    ended_s = time.monotonic()
+    never.set()
+    assert result == Fault(ErrorClass.DEADLINE, "timed out after 0.8 s while waiting for the response")
+    # The receiver gets what the provider left.
+    assert ended_s - oauth.receiver.arrivals[0].started < 0.75
+
+
+async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: Setting) -> None:
+    await oauth.send()
+    never = asyncio.Event()
+
+    async def hang(_: Arrival) -> web.StreamResponse:
+        await never.wait()
+        return web.Response()
+
+    oauth.provider.revoke()
+    oauth.identity.answer = hang
+    assert outcome(await oauth.send(deadline_s=0.3)) in HUNG
+    never.set()
+
+
+async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: Setting) -> None:
+    never = asyncio.Event()
+
+    async def hang(_: Arrival) -> web.StreamResponse:
+        await never.wait()
+        return web.Response()
+
+    oauth.identity.answer = hang
+    found = {outcome(await oauth.send(deadline_s=0.3)) for _ in range(2)}
+    never.set()
+    assert found <= HUNG
+
+
+async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: Setting) -> None:
+    first, second = (asyncio.create_task(oauth.send()) for _ in range(2))
+    await oauth.identity.wait_arrived(1)
+    first.cancel()
+    assert outcome(await second) == DELIVERED
+    assert len(oauth.identity.arrivals) == 1
+
+
+@pytest.mark.parametrize(
+    ("number", "body", "why"),
+    [
+        (200, "<html>", "the response has no bearer token"),
+        (200, "[]", "the response has no bearer token"),
+        (200, '{"access_token": 5}', "the response has no bearer token"),
+        (200, '{"access_token": "a\\r\\nX-Injected: 1"}', "the response has no bearer token"),
+        (200, '{"access_token": "abc", "token_type": "mac"}', "the response has no bearer token"),
+        (400, '{"error": "invalid_scope"}', "400 invalid_scope"),
+        (400, '{"error": "client_secret_of_the_relay"}', "status 400"),
+        (400, '{"error": ["invalid_scope"]}', "status 400"),
+        (302, "", "status 302"),
+    ],
+)
+async def test_any_other_response_of_the_provider_is_a_fault(oauth: Setting, number: int, body: str, why: str) -> None:
+    async def answer(_: Arrival) -> web.StreamResponse:
+        return web.Response(status=number, text=body, headers={"Location": "https://elsewhere.example/"})
+
+    oauth.identity.answer = answer
+    assert outcome(await oauth.send()) == why
+    assert oauth.receiver.arrivals == []
+
+
+@pytest.mark.parametrize("lifetime", ["", ', "expires_in": "3600"', ', "expires_in": null', ', "expires_in": -1'])
+async def test_a_long_token_is_used_whatever_its_lifetime(oauth: Setting, lifetime: str) -> None:
+    async def answer(_: Arrival) -> web.StreamResponse:
+        return web.Response(text=f'{{"access_token": "{"x" * 6_000}"{lifetime}}}')
+
+    oauth.identity.answer = answer
+    oauth.receiver.answer = status(204)
+    assert outcome(await oauth.send()) == DELIVERED
+    assert oauth.receiver.arrivals[0].headers["Authorization"] == f"Bearer {'x' * 6_000}"
+
+
+async def test_the_egress_policy_applies_to_the_provider(oauth: Setting) -> None:
+    found = outcome(await oauth.send(egress=("192.0.2.0/24",)))
+    assert str(found).endswith("is outside the destination's egress policy (192.0.2.0/24)")
+    assert oauth.identity.arrivals == []
+
+
+async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: Setting, tmp_path: Path) -> None:
+    ca, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
+    ca.issue_cert("login.invalid").configure_cert(context)
+    heads: list[bytes] = []
+
+    async def proxy(connection: Connection) -> None:
+        heads.append(await connection.head())
+        if heads[-1].startswith(b"CONNECT"):
+            await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            await connection.writer.start_tls(context)
+            heads.append((await connection.request())[0])
+            body = b'{"access_token": "abc"}'
+            await connection.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+        else:
+            await connection.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    oauth.oauth2 = {"token_url": "https://login.invalid/token"}
+    async with receiving(proxy) as server:
+        url = f"http://127.0.0.1:{server.port}"
+        assert outcome(await oauth.send(proxy=url, tls=Tls(ca_file=str(tmp_path / "ca.pem")))) == DELIVERED
+    assert heads[0].startswith(b"CONNECT login.invalid:443 ")
+    assert heads[1].startswith(b"POST /token HTTP/1.1\r\nHost: login.invalid\r\n")
+    assert b"\r\nAuthorization: Bearer abc\r\n" in heads[2]
+
+
+async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: Setting) -> None:
+    await oauth.send()
+    oauth.sender.configure([oauth.destination(max_in_flight=3)])
+    await oauth.send(max_in_flight=3)
+    assert len(oauth.identity.arrivals) == 1
+    oauth.sender.configure([])
+    await oauth.send()
+    assert len(oauth.identity.arrivals) == 2
+
+
+def test_the_client_secret_is_in_no_repr(oauth: Setting) -> None:
+    assert SECRET not in repr(oauth.destination())
+    assert ID in repr(oauth.destination())

@@ -1,0 +1,47 @@
+"""A replica whose identity provider fails."""
+
+import re
+
+from tests.conftest import Connection
+from tests.support.receiver import Receiver, status
+from tests.support.replica import Installation
+from tests.support.table import rows, until
+from tests.system.credentials.provider import ID, Provider
+from tests.system.credentials.provider import SECRET as CLIENT_SECRET
+
+INSERT = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload)
+SELECT 't', 'shop', 'entity-' || n %% 20, '{}' FROM generate_series(1, %s) n
+"""
+
+
+async def test_an_outage_of_the_provider_charges_no_attempt(
+    installation: Installation, receiver: Receiver, connection: Connection
+) -> None:
+    provider = Provider()
+    receiver.answer = provider.protect
+    async with Receiver(status(503)) as identity:
+        installation.environment["CLIENT_SECRET"] = CLIENT_SECRET
+        client = {"token_url": identity.url("/token"), "client_id": ID, "client_secret": {"env": "CLIENT_SECRET"}}
+        installation.configure({"shop": {"url": receiver.url(), "auth": {"oauth2": client}}})
+        await connection.execute(INSERT, [100])
+        replica = await installation.start()
+        why = f"no access token from 127.0.0.1:{identity.port}: status 503"
+        await replica.event("breaker_opened", destination="shop", why=why)
+        await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
+        assert await rows(connection, "SELECT max(attempts) FROM outbox.job") == [(0,)]
+        assert await rows(connection, "SELECT DISTINCT error_class, detail FROM outbox.attempt") == [("token", why)]
+        # The destination is held at once, and not after ten failures.
+        assert len(identity.arrivals) <= 3
+        await until(connection, "SELECT count(*) > 0 FROM outbox.replica WHERE state #> '{shop,breaker}' IS NOT NULL")
+        shown = await installation.command("status")
+        assert re.search(rf"^shop .* token: {re.escape(why)}$", shown.output, re.MULTILINE)
+        assert receiver.arrivals == []
+        identity.answer = provider.answer
+        await until(connection, "SELECT count(*) = 100 FROM outbox.job WHERE status = 'done'")
+        assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
+        await replica.event("breaker_closed", destination="shop")
+    lanes: dict[str, list[int]] = {}
+    for each in receiver.arrivals:
+        lanes.setdefault(each.headers["Relay-Entity-Key"], []).append(each.sequence)
+    assert all(lane == sorted(lane) for lane in lanes.values())

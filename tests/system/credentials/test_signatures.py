@@ -1,0 +1,186 @@
+"""Each kind of signature is verified by the library that receivers use."""
+
+import base64
+import hashlib
+import hmac
+import time
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+from slack_sdk.signature import SignatureVerifier
+from standardwebhooks import Webhook, WebhookAsymmetric, WebhookVerificationError
+
+from relay.model.delivery import Job
+from relay.model.destination import Destination, PrivateKey, Signature
+from relay.rules.request import headers
+from relay.rules.signing import public_key, signing_key
+from tests.unit.config.conftest import Load, Refused
+
+SECRET = "8f742231b10e8888abcd99yyyzzz85a5"
+JOB = Job(
+    id=7, destination="shop", topic="order.paid", entity_key=None, idempotency_key="k{timestamp}{body}",
+    content_type="application/json", body='{"id": "Grüße {timestamp}"}'.encode(), headers={}, attempts=1, claims=1,
+)  # fmt: skip
+# The example of the specification: github.com/standard-webhooks/standard-webhooks.
+WHSK, WHPK = "whsk_4uKPjji/dhB8w6GW3YYDnIMYvXcdHrvH6lidTr4Z+EY=", "whpk_uWKK13PfwqyOgrqT0OrWKcS2uVD7e89+oUKnkoPjx7w="
+ENDPOINT = "ep_2fVZdC8Kx9TR4ZoCqHWt3NnLgRb"
+EXAMPLE = Job(
+    id=7, destination="shop", topic="contact.created", entity_key=None,
+    idempotency_key="msg_2KWPBgLlAfxdpx2AI54pPJ85f4W", content_type="application/json",
+    body=b'{"type":"contact.created","timestamp":"2022-11-03T20:26:10.344522Z",'
+    b'"data":{"id":"1f81eb52-5198-4599-803e-771906343485"}}',
+    headers={}, attempts=1, claims=1,
+)  # fmt: skip
+V2A = "v2a,kG9XaxZjAEpKB8KeQQb5G1Xp73YH5Rf5gxoWe7cg1kYMiyspdtZXe9w+dAwKeOurAwxfqmlOG/QR4m9s37DzAg=="
+
+
+def configured(loaded: Load, *signatures: str, more: str = "") -> Destination:
+    """A destination with these signatures; `{env: K}` is SECRET."""
+    text = f"destinations: {{shop: {{url: 'https://shop.example', signatures: [{', '.join(signatures)}]{more}}}}}"
+    [destination] = loaded(text, K=SECRET).resolved_destinations()
+    return destination
+
+
+def sent(destination: Destination, job: Job = JOB, timestamp_s: int | None = None) -> dict[str, str]:
+    """The headers of a request."""
+    return dict(headers(job, destination, int(time.time()) if timestamp_s is None else timestamp_s))
+
+
+def stripe(body: bytes, headers: dict[str, str]) -> bool:
+    """Whether Stripe's library accepts the request."""
+    from stripe import SignatureVerificationError, WebhookSignature  # noqa: PLC0415 - takes a second
+
+    try:
+        return bool(WebhookSignature.verify_header(body.decode(), headers["Stripe-Signature"], SECRET, 300))
+    except SignatureVerificationError:
+        return False
+
+
+def slack(body: bytes, headers: dict[str, str]) -> bool:
+    """Whether Slack's library accepts the request."""
+    return SignatureVerifier(SECRET).is_valid_request(body, headers)
+
+
+@pytest.mark.parametrize(("preset", "verified"), [("stripe", stripe), ("slack", slack)])
+def test_the_services_own_library_verifies_a_preset(
+    loaded: Load, preset: str, verified: Callable[[bytes, dict[str, str]], bool]
+) -> None:
+    destination = configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}")
+    assert verified(JOB.body, sent(destination))
+    assert not verified(JOB.body + b" ", sent(destination))
+    assert not verified(JOB.body, sent(destination, timestamp_s=int(time.time()) - 600))
+
+
+@pytest.mark.parametrize(
+    ("preset", "header", "value"),
+    [
+        # docs.github.com: "Validating webhook deliveries" has this example.
+        ("github", "X-Hub-Signature-256", "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17"),
+        ("shopify", "X-Shopify-Hmac-Sha256", "dXEH6g6yUJ/CESIczphLijdXC211hsIsRvQ3nIsEPhc="),
+    ],
+)
+def test_a_preset_reproduces_the_published_example(loaded: Load, preset: str, header: str, value: str) -> None:
+    [signature] = configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}").signatures
+    published = Destination("shop", "", signatures=(replace(signature, secret=b"It's a Secret to Everybody"),))
+    assert sent(published, replace(JOB, body=b"Hello, World!"))[header] == value
+
+
+@pytest.mark.parametrize("algorithm", ["sha1", "sha256", "sha512"])
+@pytest.mark.parametrize("encoding", ["hex", "base64"])
+def test_a_signature_has_the_configured_form(loaded: Load, algorithm: str, encoding: str) -> None:
+    form = f"header: X-Own, algorithm: {algorithm}, encoding: {encoding}, prefix: '{{timestamp}} {{id}}='"
+    destination = configured(loaded, f"{{secret: {{env: K}}, {form}, content: '{{id}}|{{timestamp}}|{{body}}|{{id}}'}}")
+    digest = hmac.digest(
+        SECRET.encode(), b"%b|9|%b|%b" % (b"k{timestamp}{body}", JOB.body, b"k{timestamp}{body}"), algorithm
+    )
+    expected = digest.hex() if encoding == "hex" else base64.b64encode(digest).decode()
+    assert sent(destination, timestamp_s=9)["X-Own"] == f"9 k{{timestamp}}{{body}}={expected}"
+
+
+def test_a_request_can_have_several_signatures(loaded: Load) -> None:
+    presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify", "slack", "stripe")]
+    found = sent(configured(loaded, *presets, more=", secrets: [{env: S}]"))
+    assert {"X-Hub-Signature-256", "X-Shopify-Hmac-Sha256", "X-Slack-Signature", "Stripe-Signature"} <= found.keys()
+    assert found["webhook-signature"].startswith("v1,")
+
+
+def test_a_written_key_overrides_the_preset(loaded: Load) -> None:
+    [signature] = configured(loaded, "{preset: github, secret: {env: K}, header: X-Signature}").signatures
+    assert (signature.header, signature.prefix) == ("X-Signature", "sha256=")
+
+
+def test_a_preset_adds_the_headers_that_the_services_middleware_requires(loaded: Load) -> None:
+    presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify")]
+    found = sent(configured(loaded, *presets, more=", key_suffix: a"))
+    assert found["X-GitHub-Event"] == found["X-Shopify-Topic"] == JOB.topic
+    assert found["X-GitHub-Delivery"] == found["X-Shopify-Webhook-Id"] == found["Idempotency-Key"]
+    assert (found["X-Shopify-Shop-Domain"], found["X-Shopify-API-Version"]) == ("outbox-relay.invalid", "unstable")
+
+
+def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(loaded: Load) -> None:
+    presets = ("{preset: github, secret: {env: K}}", "{preset: github, secret: {env: S}, header: X-Next}")
+    destination = configured(loaded, *presets, more=", headers: {x-github-event: push}")
+
+    def added(job: Job) -> list[str]:
+        return [value for name, value in headers(job, destination, 9) if name.lower().startswith("x-github-")]
+
+    assert added(JOB) == ["push", JOB.idempotency_key]
+    assert added(replace(JOB, headers={"X-GITHUB-DELIVERY": "own"})) == ["push", "own"]
+
+
+def test_a_row_cannot_replace_a_signature() -> None:
+    signed = Destination("shop", "", signatures=(Signature("X-Signature", b"k", timestamp_header="X-Time"),))
+    forged = replace(JOB, headers={"x-signature": "forged", "X-TIME": "0", "X-Own": "1"})
+    assert [name for name, _ in headers(forged, signed, 9)][-3:] == ["X-Time", "X-Signature", "X-Own"]
+
+
+def test_a_signature_reproduces_the_published_example() -> None:
+    key = signing_key(WHSK, ENDPOINT)
+    assert isinstance(key, PrivateKey)
+    assert public_key(key) == WHPK
+    found = sent(Destination("shop", "", secrets=(key,)), EXAMPLE, 1674087231)["webhook-signature"]
+    assert found.split(" ")[0] == V2A
+
+
+def test_the_public_library_verifies_with_the_public_key(loaded: Load) -> None:
+    text = "destinations: {shop: {url: 'https://shop.example', secrets: [{env: A}, {env: S}]}}"
+    [destination] = loaded(text, A=WHSK).resolved_destinations()
+    found = sent(destination)
+    WebhookAsymmetric("shop", [WHPK]).verify(JOB.body, found)
+    # It does not accept a request to another destination.
+    with pytest.raises(WebhookVerificationError):
+        WebhookAsymmetric("other", [WHPK]).verify(JOB.body, found)
+    # A receiver that still has the shared secret accepts the same request.
+    Webhook("whsec_" + "QUJD" * 8).verify(JOB.body, found)
+
+
+def test_receivers_of_the_older_asymmetric_scheme_verify_too() -> None:
+    found = sent(Destination("shop", "", secrets=(signing_key(WHSK, "shop"),)), timestamp_s=9)["webhook-signature"]
+    [signature] = [each[4:] for each in found.split(" ") if each.startswith("v1a,")]
+    key = Ed25519PublicKey.from_public_bytes(base64.b64decode(WHPK[5:]))
+    key.verify(base64.b64decode(signature), f"{JOB.idempotency_key}.9.".encode() + JOB.body)
+
+
+def test_a_key_in_libsodiums_form_is_the_same_key() -> None:
+    both = base64.b64decode(WHSK[5:]) + base64.b64decode(WHPK[5:])
+    assert signing_key("whsk_" + base64.b64encode(both).decode(), "shop") == signing_key(WHSK, "shop")
+
+
+@pytest.mark.parametrize(
+    ("key", "why"),
+    [
+        (WHPK, "this is a public key, for receivers; the relay signs with the private one, whsk_…"),
+        ("whsk_" + "QUJD" * 8, "the signing key has 24 bytes; an ed25519 key has 32"),
+        ("whsk_hunter2!", "the signing secret is not base64 after whsk_"),
+        ("whsec_" + "QUJD" * 2, "the signing secret has 6 bytes; it must have 24 to 64"),
+        (
+            hashlib.sha256(b"").hexdigest(),
+            "a signing secret starts with whsec_, followed by 24 to 64 bytes in base64, or with whsk_",
+        ),
+    ],
+)
+def test_a_key_of_the_wrong_kind_or_length_is_refused(refused: Refused, key: str, why: str) -> None:
+    [line] = refused("destinations: {shop: {url: 'https://shop.example', secrets: [{env: K}]}}", K=key)
+    assert line == f"relay.yaml:1: destinations.shop.secrets[0]: env K: {why}"

@@ -1,0 +1,32 @@
+"""The page about managed PostgreSQL: no statement needs a superuser."""
+
+import psycopg
+from click.testing import CliRunner
+
+from relay.cli.main import main
+from tests.support.pages import snippet
+from tests.support.postgres import Postgres
+
+
+def test_an_administrator_who_is_no_superuser_installs_the_relay(postgres: Postgres) -> None:
+    with psycopg.connect(postgres.dsn(), autocommit=True) as superuser:
+        superuser.execute("CREATE ROLE cloud_admin LOGIN CREATEROLE CREATEDB")
+        # On a new server it creates these roles, and may then grant them. Here another test may have created them.
+        for (role,) in superuser.execute("SELECT rolname FROM pg_roles WHERE rolname LIKE 'outbox_%'").fetchall():
+            superuser.execute(f"GRANT {role} TO cloud_admin WITH ADMIN OPTION".encode())
+        try:
+            with psycopg.connect(postgres.dsn().replace("postgres@", "cloud_admin@"), autocommit=True) as admin:
+                admin.execute("CREATE DATABASE managed")
+            dsn = postgres.dsn("managed").replace("postgres@", "cloud_admin@")
+            assert relay(dsn, "migrate") == 0
+            with psycopg.connect(dsn, autocommit=True) as admin:
+                admin.execute(snippet("docs/deploy/managed-postgresql.md", "sql roles").encode())
+            assert relay(dsn.replace("cloud_admin@", "relay@"), "check") == 0
+        finally:
+            superuser.execute("DROP DATABASE IF EXISTS managed")
+            superuser.execute("DROP ROLE IF EXISTS relay, shop, cloud_admin")
+
+
+def relay(dsn: str, verb: str) -> int:
+    """Runs a command; returns its exit code."""
+    return CliRunner(env={"RELAY_DATABASE_DSN": dsn}).invoke(main, [verb]).exit_code

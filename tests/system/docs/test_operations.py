@@ -1,0 +1,226 @@
+"""The operators' pages: their events and columns are the code's, their statements run, their grants suffice."""
+
+import ast
+import asyncio
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+from click.testing import CliRunner
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from relay.cli.main import main
+from relay.config import load
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.problems import catalog_problems, refuse_problems
+from relay.database.statements import SQL
+from relay.errors import SchemaError
+from relay.local.sandbox import Sandbox
+from tests.conftest import MAJOR, OPTIONS, Connection
+from tests.integration.schema.restored import dump, restore
+from tests.support.command import run_relay
+from tests.support.majors import binaries
+from tests.support.pages import ROOT, blocks, inline_code, snippet, table, text
+from tests.support.postgres import Postgres
+
+BACKUP = "docs/operate/backup.md"
+DATABASE = "docs/deploy/database.md"
+FAILOVER = "docs/operate/failover.md"
+LOG = "docs/reference/log.md"
+RUNBOOK = "docs/operate/runbook.md"
+STATUS = "docs/operate/status.md"
+
+
+def _events() -> set[tuple[str, str]]:
+    found = set()
+    for file in (ROOT / "relay").rglob("*.py"):
+        for node in ast.walk(ast.parse(file.read_text())):
+            match node:
+                case ast.Call(
+                    func=ast.Name(id="event"), args=[ast.Attribute(attr=level), ast.Constant(value=str(name)), *_]
+                ):
+                    found.add((name, level.lower()))
+    return found
+
+
+def test_the_page_lists_exactly_the_events_of_the_code() -> None:
+    rows = [(row[0].strip("`"), row[1]) for row in table(LOG, "event")]
+    assert len(rows) == len(set(rows))
+    assert set(rows) == _events()
+
+
+def test_every_event_has_a_literal_name() -> None:
+    calls = sum(len(re.findall(r"(?<!def )\bevent\(", file.read_text())) for file in (ROOT / "relay").rglob("*.py"))
+    literal = sum(
+        isinstance(node, ast.Call)
+        and isinstance(node.func, ast.Name)
+        and node.func.id == "event"
+        and isinstance(node.args[1], ast.Constant)
+        for file in (ROOT / "relay").rglob("*.py")
+        for node in ast.walk(ast.parse(file.read_text()))
+    )
+    assert calls == literal
+
+
+def test_the_page_has_every_column_of_status_in_order(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Without a destination, the command prints a sentence instead of the table.
+    with psycopg.connect(database) as connection:
+        connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.paid}')")
+    monkeypatch.chdir(tmp_path)
+    for name in [name for name in os.environ if name.startswith("RELAY_")]:
+        monkeypatch.delenv(name)
+    done = CliRunner().invoke(main, ["status"], env={"RELAY_DATABASE_DSN": database})
+    assert done.exit_code == 0, done.output
+    columns = [code for row in table(STATUS, "column") for code in inline_code(row[0])]
+    # Two spaces or more separate the columns; a heading may have several words.
+    assert re.split("  +", done.output.splitlines()[0]) == columns
+
+
+async def test_the_query_for_vacuum_runs_as_a_reader(connection: Connection) -> None:
+    async with connection.transaction(force_rollback=True):
+        await connection.execute("SET LOCAL ROLE outbox_reader")
+        await connection.execute(snippet(RUNBOOK, "sql vacuum").encode())
+
+
+async def test_the_query_for_vacuum_finds_an_open_transaction(connection: Connection, database: str) -> None:
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        await other.execute("SELECT 1 FROM outbox.job")
+        cursor = await connection.execute(snippet(RUNBOOK, "sql vacuum").encode())
+        assert f"session {other.info.backend_pid}" in [row[0] for row in await cursor.fetchall()]
+
+
+async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Connection) -> None:
+    insert = b"INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}') RETURNING id"
+    async with connection.transaction(force_rollback=True):
+        for role in ("shop", "relay", "support"):
+            await connection.execute(f"CREATE ROLE {role} LOGIN".encode())
+        await connection.execute(snippet(DATABASE, "sql grants").encode())
+
+        await connection.execute("SET LOCAL ROLE shop")
+        await connection.execute(insert)
+        for refused in (
+            b"UPDATE outbox.job SET priority = 0",
+            b"DELETE FROM outbox.job",
+            b"SELECT payload FROM outbox.job",
+        ):
+            with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                async with connection.transaction():
+                    await connection.execute(refused)
+
+        await connection.execute("SET LOCAL ROLE relay")
+        cursor = await connection.execute(SQL["privileges"])
+        assert await cursor.fetchall() == []
+
+        await connection.execute("SET LOCAL ROLE support")
+        await connection.execute(SQL["status"], {"cap": 10, "running": True})
+        await connection.execute(SQL["unrouted"], {"cap": 10})
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            async with connection.transaction():
+                await connection.execute(insert)
+
+
+def test_the_roles_of_the_page_are_those_of_the_migration() -> None:
+    wanted = re.search(r"ARRAY\[(.*?)\]", text("schema/migrations/0005_roles.sql"))
+    assert wanted is not None
+    created = re.findall(r"CREATE ROLE (\w+) NOLOGIN;", snippet(DATABASE, "sql roles"))
+    assert created == re.findall(r"'(\w+)'", wanted[1])
+
+
+def test_the_connection_string_for_tls_is_one_that_libpq_reads(tmp_path: Path) -> None:
+    secure, _ = blocks(DATABASE, "yaml")
+    (tmp_path / "relay.yaml").write_text(secure)
+    parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
+    assert (parts["sslmode"], parts["host"], parts["sslkey"]) == ("verify-full", "db.example", "/etc/relay/client.key")
+
+
+def test_the_configuration_for_a_pooler_loads(tmp_path: Path) -> None:
+    _, pooler = blocks(DATABASE, "yaml")
+    (tmp_path / "relay.yaml").write_text(pooler)
+    database = load(tmp_path / "relay.yaml", {}).database
+    assert (database.prepared_statements, database.listen_dsn is None) == (False, False)
+
+
+def test_the_configuration_for_a_failover_asks_for_the_primary_among_several_hosts(tmp_path: Path) -> None:
+    [several] = blocks(FAILOVER, "yaml")
+    (tmp_path / "relay.yaml").write_text(several)
+    parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
+    assert (parts["host"], parts["target_session_attrs"]) == ("one.example,two.example", "read-write")
+
+
+async def test_a_relay_works_under_the_policies_of_the_page(connection: Connection) -> None:
+    async with connection.transaction(force_rollback=True):
+        await connection.execute(snippet(DATABASE, "sql policies").encode())
+        await connection.execute("SET LOCAL ROLE outbox_producer")
+        await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}') RETURNING id")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            async with connection.transaction():
+                await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('invoice.sent', '{}')")
+        await connection.execute("SET LOCAL ROLE outbox_relay")
+        found = await catalog_problems(Transaction(Exchange(connection)))
+        assert [each.stops for each in found] == [False]
+        cursor = await connection.execute("UPDATE outbox.job SET priority = 0 RETURNING id")
+        assert len(await cursor.fetchall()) == 1
+
+
+CAUGHT_UP = "SELECT bool_and(srsubstate = 'r'), (SELECT count(*) FROM outbox.job) FROM pg_subscription_rel"
+
+
+@pytest.fixture
+def sides() -> Iterator[tuple[Postgres, Postgres]]:
+    """Two clusters, the old one ready for logical replication."""
+    old = {**OPTIONS, "wal_level": "logical"}
+    with (
+        Sandbox() as here,
+        Sandbox() as there,
+        Postgres(here, binaries=binaries(MAJOR), options=old, tcp=True) as blue,
+        Postgres(there, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as green,
+    ):
+        yield blue, green
+
+
+async def test_after_logical_replication_new_jobs_have_higher_ids(
+    sides: tuple[Postgres, Postgres], tmp_path: Path
+) -> None:
+    blue, green = sides
+    old, new = blue.create_database("app"), green.create_database("app")
+    await migrate(old)
+    with psycopg.connect(green.dsn(), autocommit=True) as owner:
+        owner.execute(snippet(DATABASE, "sql roles").encode())
+    dump(blue, old, tmp_path / "schema", "--schema-only")
+    restore(green, tmp_path / "schema", new)
+    insert = (
+        b"INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'a', 'e', '{}') RETURNING id"
+    )
+    with psycopg.connect(old, autocommit=True) as before, psycopg.connect(new, autocommit=True) as after:
+        for _ in range(3):
+            before.execute(insert)
+        before.execute(snippet(BACKUP, "sql publication").encode())
+        subscription = snippet(BACKUP, "sql subscription")
+        assert "host=old.example dbname=app user=replicator" in subscription
+        after.execute(subscription.replace("host=old.example dbname=app user=replicator", make_conninfo(old)).encode())
+        before.execute(insert)
+        async with asyncio.timeout(60):
+            while after.execute(CAUGHT_UP.encode()).fetchall() != [(True, 4)]:
+                await asyncio.sleep(0.05)
+        assert await compare(new) == await compare(old)
+
+        await _assert_refused(new)
+        assert (await run_relay(["advance-ids"], {"RELAY_DATABASE_DSN": new}, tmp_path))[0] == 0
+        after.execute("DROP SUBSCRIPTION green")
+        async with Database(new, name="operations") as connections:
+            await refuse_problems(await compare(new), connections)
+        assert after.execute(insert).fetchall() > before.execute(insert).fetchall()
+
+
+async def _assert_refused(dsn: str) -> None:
+    async with Database(dsn, name="operations") as connections:
+        with pytest.raises(SchemaError, match=r"would give the id 1 again, .* run `relay advance-ids`"):
+            await refuse_problems(await compare(dsn), connections)

@@ -1,0 +1,74 @@
+"""`outbox_receiver.verify` accepts what the relay signs, and nothing else."""
+
+import base64
+import time
+from dataclasses import replace
+
+import pytest
+
+import outbox_receiver as outbox
+from relay.model.delivery import Job
+from relay.model.destination import Destination
+from relay.rules.request import headers
+from relay.rules.signing import secret_bytes
+from tests.system.docs.wire import JOB
+
+SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()
+OTHER = "whsec_" + base64.b64encode(b"another secret of thirty-two byte").decode()
+
+
+def signed(job: Job = JOB, *secrets: str, age_s: int = 0) -> dict[str, str]:
+    """Returns the headers of a delivery."""
+    keys = tuple(map(secret_bytes, secrets or (SECRET,)))
+    return dict(headers(job, Destination("billing", "http://x/", secrets=keys), int(time.time()) - age_s))
+
+
+def test_the_event_has_what_the_producer_inserted() -> None:
+    job = replace(JOB, entity_key="Zoë 100%", redrive=True, body=b"\xff")
+    event = outbox.verify(signed(job), job.body, [SECRET])
+    assert event == outbox.Event(JOB.idempotency_key, b"\xff", "order.paid", "Zoë 100%", 7, redrive=True)
+    assert outbox.verify(signed(replace(JOB, entity_key=None)), JOB.body, [SECRET]).entity_key is None
+
+
+def test_any_secret_may_match_any_signature() -> None:
+    assert outbox.verify(signed(), JOB.body, [OTHER, SECRET.rstrip("=")])
+    assert outbox.verify(signed(JOB, OTHER, SECRET), JOB.body, [SECRET])
+
+
+@pytest.mark.parametrize(
+    ("changed", "why"),
+    [
+        ({"webhook-signature": "v1,bm90IHRoaXM= v1, é"}, "no secret matches"),
+        ({"webhook-id": "another"}, "no secret matches"),
+        ({"webhook-timestamp": "soon"}, "is not signed"),
+        ({"webhook-timestamp": "9" * 19}, "s are accepted"),
+    ],
+)
+def test_a_changed_header_is_refused(changed: dict[str, str], why: str) -> None:
+    with pytest.raises(outbox.SignatureError, match=why):
+        outbox.verify({**signed(), **changed}, JOB.body, [SECRET])
+
+
+def test_another_body_secret_or_time_is_refused() -> None:
+    for sent, body, secret in (
+        (signed(), JOB.body + b" ", SECRET),
+        (signed(), JOB.body, OTHER),
+        (signed(age_s=330), JOB.body, SECRET),
+        (signed(age_s=-330), JOB.body, SECRET),
+        ({}, JOB.body, SECRET),
+    ):
+        with pytest.raises(outbox.SignatureError):
+            outbox.verify(sent, body, [secret])
+
+
+@pytest.mark.parametrize("secrets", [[], [""], ["whsec_c2hvcnQ="], ["whsec_hunter2!"]])
+def test_an_unusable_secret_is_no_wrong_signature(secrets: list[str]) -> None:
+    with pytest.raises(ValueError, match="secret") as error:
+        outbox.verify(signed(), JOB.body, secrets)
+    assert not isinstance(error.value, outbox.SignatureError)
+    assert "hunter2" not in str(error.value)
+
+
+def test_one_text_is_no_list_of_secrets() -> None:
+    with pytest.raises(TypeError, match="not one text"):
+        outbox.verify(signed(), JOB.body, SECRET)

@@ -1,0 +1,212 @@
+"""`relay listen`, as the relay's own HTTP client sees it."""
+
+import asyncio
+import json
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+from aiohttp import web
+
+from relay.errors import ConfigError
+from relay.http.sender import Sender
+from relay.local.listen import Behaviour, Listener
+from relay.local.received import Received
+from relay.model.delivery import Answer, Fault, Job, Result
+from relay.model.destination import Destination
+from relay.rules.request import headers
+from tests.support.postgres import free_port
+from tests.support.receiver import Arrival, Receiver, status
+from tests.system.docs.wire import JOB
+
+SECRET, OTHER = b"s" * 32, b"o" * 32
+
+
+@dataclass
+class Listening:
+    """A listener in a thread, and what it would print."""
+
+    listener: Listener
+    requests: list[Received] = field(default_factory=list)
+    printed: threading.Event = field(default_factory=threading.Event)
+    #: While a test holds this lock, printing blocks, as it does on a full pipe.
+    output: threading.Lock = field(default_factory=threading.Lock)
+
+    async def send(
+        self, job: Job = JOB, *, secret: bytes | None = SECRET, age_s: int = 0, deadline_s: float = 15.0
+    ) -> Result:
+        """Sends a delivery as a replica does, and returns the answer."""
+        secrets = () if secret is None else (secret,)
+        url = f"{self.listener.url}/hooks"
+        destination = Destination("billing", url, secrets=secrets, deadline_s=deadline_s)
+        async with Sender() as sender:
+            return await sender.send(destination, headers(job, destination, int(time.time()) - age_s), job.body)
+
+
+Listen = Callable[..., Listening]
+
+
+@pytest.fixture
+def listen() -> Iterator[Listen]:
+    """Starts a listener with this behaviour."""
+    with ExitStack() as stack:
+
+        def start(**behaviour: Any) -> Listening:
+            def show(received: Received) -> str:
+                listening.requests.append(received)
+                listening.printed.set()
+                with listening.output:
+                    return received.as_text()
+
+            listening = Listening(stack.enter_context(Listener(0, Behaviour(**behaviour), show)))
+            thread = threading.Thread(target=listening.listener.run)
+            thread.start()
+            stack.callback(thread.join)
+            stack.callback(listening.listener.shutdown)
+            return listening
+
+        yield start
+
+
+async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
+    listening = listen(secrets=(OTHER, SECRET))
+    assert await listening.send() == Answer(204, {}, b"")
+    [received] = listening.requests
+    assert (received.topic, received.entity_key, received.sequence) == ("order.paid", "order-42", 7)
+    assert (received.signature, received.status, received.body) == ("valid", 204, JOB.body.decode())
+    printed = capsys.readouterr().out
+    assert "  Relay-Topic: order.paid\n" in printed
+    assert '    "name": "Müller",\n' in printed
+    assert "\nsignature valid\nanswered 204, after 0.0" in printed
+
+
+@pytest.mark.parametrize(
+    ("delivery", "why"),
+    [
+        ({"secret": OTHER}, "invalid: the destination signs with another secret"),
+        ({"secret": None}, "missing: the destination has no secrets"),
+        ({"age_s": 400}, "invalid: webhook-timestamp is 40"),
+    ],
+)
+async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delivery: dict[str, Any], why: str) -> None:
+    listening = listen(secrets=(SECRET,))
+    answer = await listening.send(**delivery)
+    assert isinstance(answer, Answer)
+    assert answer.status == 401
+    assert answer.body.decode().startswith(f"signature {why}")
+    assert listening.requests[0].signature.startswith(why)
+
+
+async def test_duplicates_and_the_order_are_reported(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
+    listening = listen()
+    later = replace(JOB, id=9, idempotency_key="later")
+    for job in (later, JOB, JOB, replace(JOB, idempotency_key="another entity", entity_key="order-1")):
+        await listening.send(job)
+    found = [(each.duplicate, each.out_of_order) for each in listening.requests]
+    assert found == [(False, False), (False, True), (True, True), (False, False)]
+    printed = capsys.readouterr().out
+    assert printed.count("\nduplicate: ") == 1
+    assert printed.count("\nout of order: ") == 2
+
+
+async def test_a_refused_request_makes_its_retry_no_duplicate(listen: Listen) -> None:
+    listening = listen(refuse=b"19.990")
+    answers = [await listening.send(), await listening.send()]
+    assert [each.status for each in answers if isinstance(each, Answer)] == [422, 422]
+    assert [each.duplicate for each in listening.requests] == [False, False]
+
+
+async def test_the_forwarded_request_and_its_answer_are_the_same(listen: Listen, receiver: Receiver) -> None:
+    async def busy(_: Arrival) -> web.Response:
+        return web.Response(status=503, headers={"Retry-After": "7"}, text="later")
+
+    receiver.answer = busy
+    listening = listen(forward=urlsplit(receiver.url("")))
+    answer = await listening.send()
+    assert isinstance(answer, Answer)
+    assert (answer.status, answer.headers["retry-after"], answer.body) == (503, "7", b"later")
+    [arrival] = receiver.arrivals
+    assert (arrival.path, arrival.body, arrival.key) == ("/hooks", JOB.body, JOB.idempotency_key)
+    assert arrival.headers["webhook-signature"] == listening.requests[0].headers["webhook-signature"]
+
+
+async def test_a_duplicate_reaches_the_program_twice(listen: Listen, receiver: Receiver) -> None:
+    receiver.answer = status(200)
+    listening = listen(forward=urlsplit(receiver.url("/own")), duplicate=1.0)
+    await listening.send()
+    assert [(each.path, each.key) for each in receiver.arrivals] == [("/own", JOB.idempotency_key)] * 2
+
+
+async def test_a_program_that_does_not_run_is_named(listen: Listen) -> None:
+    address = f"http://127.0.0.1:{free_port()}"
+    answer = await listen(forward=urlsplit(address)).send()
+    assert isinstance(answer, Answer)
+    assert (answer.status, answer.body.decode()) == (502, f"no answer from {address}: Connection refused")
+
+
+async def test_an_injected_failure_is_an_answer_that_says_so(listen: Listen) -> None:
+    answer = await listen(fail=1.0).send()
+    assert isinstance(answer, Answer)
+    assert (answer.status, answer.body) == (500, b"injected by --fail")
+
+
+async def test_a_client_that_did_not_wait_for_the_answer_is_noticed(listen: Listen, receiver: Receiver) -> None:
+    async def late(_: Arrival) -> web.Response:
+        await gone.wait()
+        return web.Response()
+
+    gone = asyncio.Event()
+    receiver.answer = late
+    listening = listen(forward=urlsplit(receiver.url()))
+    assert isinstance(await listening.send(deadline_s=0.2), Fault)
+    gone.set()
+    assert await asyncio.to_thread(listening.printed.wait, 20)
+    assert listening.requests[0].status is None
+    assert "not answered: the client closed the connection" in listening.requests[0].as_text()
+
+
+async def test_a_request_that_expires_behind_another_is_unanswered(listen: Listen) -> None:
+    listening = listen()
+    with listening.output:
+        first = asyncio.create_task(listening.send())
+        await asyncio.to_thread(listening.printed.wait)
+        listening.printed.clear()
+        assert isinstance(await listening.send(deadline_s=1), Fault)
+        await asyncio.sleep(0)  # The event loop closes an aborted socket in its next turn.
+    await first
+    await asyncio.to_thread(listening.printed.wait)
+    assert [each.status for each in listening.requests] == [204, None]
+
+
+async def test_an_answer_can_be_delayed(listen: Listen) -> None:
+    listening = listen(delay_s=0.05)
+    await listening.send()
+    assert listening.requests[0].duration_s >= 0.05
+
+
+async def test_a_payload_that_is_no_text_is_printed_in_base64(listen: Listen) -> None:
+    listening = listen()
+    await listening.send(replace(JOB, body=b"\xff\x1b"))
+    assert (listening.requests[0].body, listening.requests[0].body_base64) == (None, "/xs=")
+    assert json.loads(listening.requests[0].as_json())["body_base64"] == "/xs="
+
+
+def test_a_port_that_is_taken_is_a_sentence() -> None:
+    with Listener(0, Behaviour()) as first, pytest.raises(ConfigError) as error:
+        Listener(first.server_address[1], Behaviour())
+    port = first.server_address[1]
+    assert str(error.value) == f"cannot listen on 127.0.0.1:{port}: Address already in use; choose another --port"
+
+
+async def test_json_has_a_payload_without_raw_controls(listen: Listen) -> None:
+    listening = listen()
+    await listening.send(replace(JOB, body='"\x9b\u202e"'.encode()))
+    await asyncio.to_thread(listening.printed.wait)
+    line = listening.requests[0].as_json()
+    assert line.isprintable()
+    assert json.loads(line)["body"] == '"\x9b\u202e"'

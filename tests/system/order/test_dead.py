@@ -1,0 +1,154 @@
+"""A lane that a dead job blocks, and what operators can do about it."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.store import rows
+from relay.database.store.jobs import Store
+from relay.errors import RelayError
+from relay.operator.bulk import Selection
+from relay.operator.dead_letters import DeadLetters
+from relay.operator.jobs import Jobs as Operator
+from relay.operator.registry import Destinations
+from relay.rules.request import headers
+from tests.integration.database.gate import Gate
+from tests.integration.database.jobs import Jobs, claim, dead, done, webhook
+from tests.system.order.lane import deliver, redrive
+
+Open = Callable[..., Awaitable[Database]]
+
+
+async def lane_with_a_dead_head(store: Store, jobs: Jobs, *, blocks: bool, count: int = 3) -> list[int]:
+    """Inserts jobs of one entity, and lets the first one fail for good. Returns their ids."""
+    ids = await jobs.add_many(count, "e")
+    await store.settle([dead((await claim(store))[0], blocks=blocks)])
+    return ids
+
+
+async def test_a_dead_job_blocks_its_lane_under_block(store: Store, jobs: Jobs, open_database: Open) -> None:
+    ids = await lane_with_a_dead_head(store, jobs, blocks=True)
+    other_lane = await jobs.add("other")
+    assert await deliver(store) == [other_lane]
+    assert await jobs.statuses(*ids) == ["dead", "blocked", "blocked"]
+    status = await Destinations(await open_database()).status()
+    assert [(each.dead, each.standing_lanes, each.blocked) for each in status.destinations] == [(1, 1, 2)]
+    assert [(lane.holder, lane.why, lane.behind) for lane in status.lanes] == [(ids[0], "dead", 2)]
+
+
+async def test_the_lane_advances_past_a_dead_job_under_skip(store: Store, jobs: Jobs) -> None:
+    head, *followers = await lane_with_a_dead_head(store, jobs, blocks=False)
+    assert await jobs.statuses(head, *followers) == ["dead", "pending", "blocked"]
+    assert await deliver(store) == followers
+    assert await jobs.statuses(head) == ["dead"]
+
+
+async def test_a_blocked_lane_advances_after_a_change_to_skip(store: Store, jobs: Jobs) -> None:
+    head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
+    assert await store.unblock_lanes(["a"], limit=10) == 1
+    assert await deliver(store) == followers
+    assert await jobs.statuses(head) == ["dead"]
+
+
+async def test_a_redriven_job_keeps_its_key_and_its_turn_in_the_lane(
+    store: Store, jobs: Jobs, open_database: Open
+) -> None:
+    head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
+    key = (await jobs.row(head))["idempotency_key"]
+    report = await redrive(await open_database(), head)
+    assert (report.changed, report.marked) == (1, 0)
+    assert await jobs.statuses(head, *followers) == ["pending", "blocked", "blocked"]
+    [again] = await claim(store)
+    assert (again.id, again.idempotency_key, again.attempts, again.redrive) == (head, key, 1, False)
+    [second] = (await store.settle([done(again, chain=True)])).started
+    await store.settle([done(second)])
+    assert [second.id, *await deliver(store)] == followers
+
+
+async def test_a_redrive_of_an_overtaken_job_needs_force_and_is_marked(
+    store: Store, jobs: Jobs, open_database: Open
+) -> None:
+    head, *followers = await lane_with_a_dead_head(store, jobs, blocks=False)
+    assert await deliver(store) == followers
+    refused = await redrive(await open_database(), head)
+    assert (refused.changed, refused.refused, refused.overtaken) == (0, 1, 1)
+    assert await jobs.statuses(head) == ["dead"]
+    forced = await redrive(await open_database(), head, force=True)
+    assert (forced.changed, forced.marked) == (1, 1)
+    [again] = await claim(store)
+    assert (again.id, again.attempts) == (head, 1)
+    assert ("Relay-Redrive", "true") in headers(again, webhook(), 0)
+
+
+async def test_a_redrive_checks_the_job_again_under_the_lock(store: Store, jobs: Jobs, open_database: Open) -> None:
+    head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
+    async with (await open_database("letting go")).transaction() as transaction:
+        await transaction.fetch("unblock_lanes", {"ids": [head]})
+        redriving = asyncio.create_task(redrive(await open_database("redriving"), head))
+        await Gate(jobs.connection).waits("redriving")
+        lane = rows.lane_parameters({("a", "e"): False})
+        await transaction.fetch("settle_lanes", {**lane, "locked_by": "", "lease_s": 0.0})
+    assert ((await redriving).changed, (await redriving).left) == (0, 1)
+    assert await jobs.statuses(head, *followers) == ["dead", "pending", "blocked"]
+    assert await deliver(store) == followers
+
+
+async def test_a_bulk_redrive_keeps_the_order_of_ids(store: Store, jobs: Jobs, open_database: Open) -> None:
+    standing = [await jobs.add(f"e{n}") for n in range(3)]
+    await store.settle([dead(job, blocks=True) for job in await claim(store)])
+    overtaken = await jobs.add_many(3, "e")
+    while running := await claim(store):
+        await store.settle([dead(job, blocks=False) for job in running])
+    letters, everything = DeadLetters(await open_database(), actor="ada"), Selection(destination="a")
+    dry = await letters.redrive(everything, dry_run=True)
+    assert (dry.matched, dry.changed, dry.overtaken) == (6, 3, 3)
+    assert await jobs.count("dead") == 6
+    assert (await letters.redrive(everything)).changed == 3
+    assert await jobs.statuses(*standing, *overtaken) == ["pending"] * 3 + ["dead"] * 3
+    assert sorted(await deliver(store)) == standing
+    assert (await letters.redrive(everything, force=True)).marked == 3
+    assert await deliver(store) == overtaken
+
+
+async def test_a_bulk_redrive_respects_its_rate_limit(store: Store, jobs: Jobs, open_database: Open) -> None:
+    """A batch has at most a tenth of the jobs that may become due in a second."""
+    await jobs.add_many(30)
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    letters = DeadLetters(await open_database(), actor="ada")
+    since_s = time.monotonic()
+    report = await letters.redrive(Selection(destination="a"), rate_per_s=100.0)
+    # The last batch of ten may not start before the time for the first 20 has passed.
+    assert time.monotonic() - since_s >= 20 / 100
+    assert report.changed == 30
+    assert await jobs.value("SELECT max(count) FROM (SELECT count(*) FROM outbox.job GROUP BY run_at) batch") == 10
+
+
+@pytest.mark.parametrize("state", ["pending", "scheduled", "dead"])
+async def test_a_cancellation_unblocks_the_lane_in_its_transaction(
+    store: Store, jobs: Jobs, open_database: Open, state: str
+) -> None:
+    head, *followers = await jobs.add_many(3, "e")
+    [running] = await claim(store)
+    await store.settle([dead(running, blocks=True)])
+    if state != "dead":
+        await redrive(await open_database(), head)
+    if state == "scheduled":
+        await jobs.change(head, "run_at = now() + interval '1 h'")
+    operator = Operator(await open_database("operator"), actor="ada")
+    assert (await operator.cancel(head, "withdrawn")).was == ("dead" if state == "dead" else "pending")
+    assert await jobs.statuses(head, *followers) == ["discarded", "pending", "blocked"]
+    both = "SELECT count(DISTINCT xmin::text) FROM outbox.job WHERE id <= %s"
+    assert await jobs.value(both, followers[0]) == 1
+    assert await deliver(store) == followers
+
+
+async def test_a_running_job_cannot_be_cancelled(store: Store, jobs: Jobs, open_database: Open) -> None:
+    """Its request may have reached the receiver already."""
+    head, second = await jobs.add_many(2, "e")
+    [running] = await claim(store)
+    with pytest.raises(RelayError, match=f"job {head} is running"):
+        await Operator(await open_database("operator"), actor="ada").cancel(head, None)
+    assert [job.id for job in (await store.settle([done(running, chain=True)])).started] == [second]

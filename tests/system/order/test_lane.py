@@ -1,0 +1,138 @@
+"""Which job of a lane may run."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+
+import pytest
+from psycopg import AsyncConnection, sql
+
+from relay.database.store.jobs import Store
+from relay.model.delivery import Job, Settlement
+from tests.conftest import Connection
+from tests.integration.database.gate import Gate
+from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, dead, done, ranges, release, retry
+from tests.system.order.lane import deliver
+
+
+@pytest.fixture
+async def gate(connection: Connection) -> AsyncIterator[Gate]:
+    """A gate that is removed after the test."""
+    gate = Gate(connection)
+    yield gate
+    await gate.remove()
+
+
+async def test_two_replicas_never_start_jobs_of_one_lane(store: Store, other: Store, jobs: Jobs, gate: Gate) -> None:
+    """A claim skips a holder that another claim has locked."""
+    head, second = await jobs.add_many(2, "e")
+    quiet = await jobs.add_many(3)
+    await gate.close("running", "AFTER")
+    first = asyncio.create_task(claim_ids(store, free=1, width=1))
+    await gate.stopped("first")
+    smaller = asyncio.create_task(claim_ids(other))
+    # It has chosen its jobs while the first claim still has the lane locked.
+    await gate.stopped("second")
+    await gate.open()
+    assert (await first, await smaller) == ([head], quiet)
+    assert await jobs.statuses(head, second) == ["running", "pending"]
+
+
+async def test_jobs_behind_a_retry_are_blocked(store: Store, jobs: Jobs) -> None:
+    head, *followers = await jobs.add_many(3, "e")
+    [running] = await claim(store)
+    await store.settle([retry(running)])
+    followers.append(await jobs.add("e"))
+    assert await claim(store) == []
+    assert await jobs.statuses(head, *followers) == ["pending", "blocked", "blocked", "blocked"]
+    # A claim no longer scans them.
+    assert (await store.claim(ranges(), payload_bytes=BUDGET)).scanned == []
+    await jobs.change(head, "run_at = now()")
+    assert await deliver(store) == [head, *followers]
+
+
+async def test_the_next_job_starts_in_the_transaction_of_the_settle(store: Store, jobs: Jobs) -> None:
+    head, second, third = await jobs.add_many(3, "e")
+    settled = await store.settle([done((await claim(store))[0], chain=True)])
+    assert [(job.id, job.attempts) for job in settled.started] == [(second, 1)]
+    assert await jobs.statuses(head, second, third) == ["done", "running", "blocked"]
+    assert await jobs.replica(second) == "first"
+    assert await jobs.value("SELECT count(DISTINCT xmin::text) FROM outbox.job WHERE status <> 'blocked'") == 1
+
+
+@pytest.mark.parametrize("outcome", [lambda job: retry(job, 0.0, chain=True), release], ids=["failed", "given back"])
+async def test_an_unfinished_job_is_the_next_of_its_lane_again(
+    store: Store, other: Store, jobs: Jobs, outcome: Callable[[Job], Settlement]
+) -> None:
+    ids = await jobs.add_many(3, "e")
+    [running] = await claim(store, width=3)
+    assert await jobs.statuses(*ids) == ["running", "blocked", "blocked"]
+    settled = await store.settle([outcome(running)])
+    again = [job.id for job in settled.started] or await claim_ids(other)
+    assert again == [ids[0]]
+    assert await jobs.statuses(*ids) == ["running", "blocked", "blocked"]
+
+
+async def test_jobs_behind_a_scheduled_job_wait(store: Store, jobs: Jobs) -> None:
+    head = await jobs.add("e", run_at=sql.SQL("now() + interval '1 hour'"))
+    second = await jobs.add("e")
+    assert await claim(store) == []
+    assert await jobs.statuses(head, second) == ["pending", "blocked"]
+    await jobs.change(head, "run_at = now()")
+    assert await deliver(store) == [head, second]
+
+
+async def test_priority_orders_lanes_but_not_the_jobs_within_one(store: Store, jobs: Jobs) -> None:
+    later = await jobs.add("later", priority=3)
+    head = await jobs.add("e", priority=2)
+    await jobs.add("e", priority=0)
+    urgent = await jobs.add("urgent", priority=0)
+    order = [await claim_ids(store, free=1) for _ in range(3)]
+    # The urgent second job of `e` makes its lane urgent, but still waits for the first.
+    assert order == [[head], [urgent], [later]]
+
+
+async def test_jobs_of_one_transaction_are_delivered_in_id_order(store: Store, jobs: Jobs, database: str) -> None:
+    """All of them have the same due time."""
+    await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{t}'), ('b', '{t}')")
+    async with await AsyncConnection.connect(database) as producer:
+        await producer.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('t', 'e', '1')")
+        await producer.execute(
+            "INSERT INTO outbox.job (topic, entity_key, payload)"
+            " VALUES ('t', 'e', '2'), ('t', 'e', '3'), ('t', 'other', '0'), ('t', 'e', '4')"
+        )
+        async with producer.cursor().copy("COPY outbox.job (topic, entity_key, payload) FROM STDIN") as copy:
+            await copy.write("t\te\t5\nt\te\t6\n")
+    for destination in ("a", "b"):
+        inserted = await jobs.value(
+            "SELECT array_agg(id ORDER BY payload::text) FROM outbox.job WHERE destination = %s AND entity_key = 'e'",
+            destination,
+        )
+        started = await deliver(store, destination)
+        assert [id_ for id_ in started if id_ in inserted] == inserted
+        assert len(inserted) == 6
+
+
+async def test_jobs_without_an_entity_key_are_independent(store: Store, jobs: Jobs) -> None:
+    ids = await jobs.add_many(20)
+    first, *running = await claim(store)
+    assert [first.id, *(job.id for job in running)] == ids
+    await store.settle([retry(first), dead(running[0], blocks=False)])
+    later = await jobs.add()
+    assert await claim_ids(store) == [later]
+
+
+async def test_copies_for_different_destinations_are_separate_lanes(store: Store, jobs: Jobs) -> None:
+    names = ["a", "b", "c"]
+    for name in names:
+        await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{t}')", [name])
+    await jobs.add_many(2, "e", destination=None)
+    lanes: dict[str, list[int]] = {
+        name: await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job WHERE destination = %s", name)
+        for name in names
+    }
+    assert [len(ids) for ids in lanes.values()] == [2, 2, 2]
+    # One is in flight and one is dead. Neither affects the third.
+    assert await claim_ids(store, "a") == lanes["a"][:1]
+    await store.settle([dead((await claim(store, "b"))[0], blocks=True)])
+    assert await deliver(store, "c") == lanes["c"]
+    assert await jobs.statuses(*lanes["a"], *lanes["b"]) == ["running", "dead", "blocked", "blocked"]

@@ -1,0 +1,76 @@
+"""Ids that are committed in another order than they were drawn, or never."""
+
+import asyncio
+
+import pytest
+from psycopg import AsyncConnection
+
+from relay.database.store.jobs import Store
+from tests.integration.database.gate import Gate
+from tests.integration.database.jobs import Jobs, claim, done
+from tests.system.order.lane import deliver
+
+INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('a', 't', 'e', '{}') RETURNING id"
+ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
+
+
+async def insert(producer: AsyncConnection, statement: str = INSERT) -> int:
+    """Inserts a job of the one entity in the producer's transaction. Returns its id."""
+    row = await (await producer.execute(statement.encode())).fetchone()
+    assert row is not None
+    return int(row[0])
+
+
+async def test_a_lower_id_that_commits_after_a_delivery_is_delivered(store: Store, jobs: Jobs, database: str) -> None:
+    async with await AsyncConnection.connect(database) as slow:
+        late = await insert(slow)
+        earlier = await insert(jobs.connection)
+        assert await deliver(store) == [earlier]
+        await slow.commit()
+    assert late < earlier
+    assert await deliver(store) == [late]
+
+
+@pytest.mark.parametrize("chain", [True, False])
+async def test_a_lower_id_that_commits_during_a_delivery_is_next(
+    store: Store, jobs: Jobs, database: str, *, chain: bool
+) -> None:
+    async with await AsyncConnection.connect(database) as slow:
+        late = await insert(slow)
+        earlier, last = await insert(jobs.connection), await insert(jobs.connection)
+        [running] = await claim(store)
+        await slow.commit()
+    assert await claim(store) == []
+    assert await jobs.statuses(late, earlier, last) == ["blocked", "running", "blocked"]
+    started = (await store.settle([done(running, chain=chain)])).started or await claim(store)
+    assert [job.id for job in started] == [late]
+    await store.settle([done(started[0])])
+    assert await deliver(store) == [last]
+
+
+async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, jobs: Jobs, database: str) -> None:
+    async with (
+        await AsyncConnection.connect(database) as slow,
+        await AsyncConnection.connect(database, application_name="quick", autocommit=True) as quick,
+    ):
+        first = await insert(slow, ENQUEUE)
+        second = asyncio.create_task(insert(quick, ENQUEUE))
+        await Gate(jobs.connection).stopped("quick")
+        # The second job has no id yet, so nothing can overtake the first.
+        assert await deliver(store) == []
+        await slow.commit()
+        assert first < await second
+    assert await deliver(store) == [first, await second]
+
+
+async def test_a_lane_does_not_wait_for_rolled_back_ids(store: Store, jobs: Jobs, database: str) -> None:
+    async with await AsyncConnection.connect(database) as rolled_back, await AsyncConnection.connect(database) as open_:
+        gaps = [await insert(rolled_back)]
+        ids = [await insert(jobs.connection)]
+        gaps += [await insert(rolled_back), await insert(open_)]
+        ids += [await insert(jobs.connection), await insert(jobs.connection)]
+        await rolled_back.rollback()
+        assert await deliver(store) == ids
+        await open_.rollback()
+    assert sorted([*gaps, *ids]) == list(range(1, 7))
+    assert await jobs.statuses() == ["done"] * 3

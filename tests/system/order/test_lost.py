@@ -1,0 +1,185 @@
+"""A connection that is lost during a COMMIT, so that the client does not know the result."""
+
+from collections.abc import AsyncIterator, Sequence
+from typing import get_args
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.model.claim import Settled
+from relay.model.delivery import Settlement
+from relay.pipeline.settle import Settler
+from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, reclaim, retry, settled_ids, webhook
+from tests.system.order.lane import EXPIRED, deliver, redrive
+from tests.system.order.proxy import Loss, Proxy
+
+either = pytest.mark.parametrize("lost", get_args(Loss))
+
+
+@pytest.fixture
+async def proxy(database: str) -> AsyncIterator[Proxy]:
+    """The proxy through which `store` connects. `other` connects directly."""
+    async with Proxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+async def store(database: str, proxy: Proxy, _roles: None) -> AsyncIterator[Store]:
+    """A store whose connections can be lost."""
+    dsn = make_conninfo(database, user="relay_order", port=proxy.port)
+    async with Database(dsn, name="first", pool_size=2) as connections:
+        yield Store(connections, locked_by="first", lease_s=LEASE_S)
+
+
+class RecordingSettler:
+    """A settler, and the results that it has reported."""
+
+    def __init__(self, store: Store) -> None:
+        self.ids: list[int] = []
+        self.started: list[int] = []
+        self.settler = Settler(store, on_settled=self._on_settled)
+
+    def _on_settled(self, _batch: Sequence[Settlement], settled: Settled, _since_s: float) -> None:
+        self.ids += settled_ids(settled)
+        self.started += [job.id for job in settled.started]
+
+    async def write(self, settlement: Settlement) -> None:
+        """Settles one outcome: the first try fails, the second succeeds."""
+        self.settler.put(settlement)
+        with pytest.raises(UNAVAILABLE):
+            await self.settler.step()
+        assert not self.settler.empty
+        await self.settler.step()
+        assert self.settler.empty
+
+
+@either
+async def test_a_settle_is_repeated_after_a_connection_lost_at_commit(
+    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+) -> None:
+    head, second = await jobs.add_many(2, "e")
+    [running] = await claim(store)
+    proxy.lose = lost
+    settler = RecordingSettler(store)
+    await settler.write(done(running, chain=True))
+    assert (proxy.lost, settler.ids, settler.started) == ((1, [head], [second]) if lost == "commit" else (1, [], []))
+    # Started once, by the settle that reached the database, whether or not the reply arrived.
+    assert await jobs.statuses(head, second) == ["done", "running"]
+    assert (await jobs.row(second))["claims"] == 1
+    assert await claim(other) == []
+    await jobs.change(second, EXPIRED)
+    await reclaim(other)
+    assert await deliver(other) == [second]
+
+
+async def test_a_repeated_settle_does_not_end_a_newer_claim(
+    store: Store, other: Store, jobs: Jobs, proxy: Proxy
+) -> None:
+    head, second = await jobs.add_many(2, "e")
+    [running] = await claim(store)
+    proxy.lose = "reply"
+    settlement = retry(running, 0.0)
+    with pytest.raises(UNAVAILABLE):
+        await store.settle([settlement])
+    [again] = await claim(other)
+    assert settled_ids(await store.settle([settlement])) == set()
+    assert await jobs.replica(head) == "second"
+    assert await jobs.count("running") == 1
+    assert await jobs.value("SELECT count(*) FROM outbox.attempt") == 1
+    assert [job.id for job in (await other.settle([done(again, chain=True)])).started] == [second]
+
+
+@either
+async def test_a_job_whose_claim_got_no_reply_is_reclaimed(
+    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+) -> None:
+    ids = await jobs.add_many(2, "e")
+    proxy.lose = lost
+    with pytest.raises(UNAVAILABLE):
+        await claim(store)
+    assert await jobs.statuses(*ids) == (["running", "blocked"] if lost != "commit" else ["pending", "pending"])
+    if lost != "commit":
+        assert await claim(other) == []
+        await jobs.change(ids[0], EXPIRED)
+        assert [job.id for job in await reclaim(other)] == ids[:1]
+    assert await deliver(other) == ids
+    assert (await jobs.row(ids[0]))["attempts"] == (2 if lost != "commit" else 1)
+
+
+@either
+async def test_a_reclaim_can_be_repeated_after_a_lost_connection(
+    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+) -> None:
+    ids = await jobs.add_many(2, "e", attempts=1, claims=1)
+    await claim(other)
+    await jobs.change(ids[0], EXPIRED)
+    # The budget is exceeded, so the reclaim itself advances the lane.
+    skipping = [webhook(on_dead="skip", max_attempts=1)]
+    seen, _ = await other.expired_leases(skipping, limit=10)
+    proxy.lose = lost
+    with pytest.raises(UNAVAILABLE):
+        await store.reclaim(skipping, seen)
+    assert await jobs.statuses(*ids) == (["running", "blocked"] if lost == "commit" else ["dead", "pending"])
+    again = await store.reclaim(skipping, seen)
+    assert [job.id for job in again] == (ids[:1] if lost == "commit" else [])
+    assert await jobs.value("SELECT count(*) FROM outbox.attempt") == 1
+    assert await deliver(other) == ids[1:]
+
+
+@either
+async def test_a_redrive_can_be_repeated_after_a_lost_connection(
+    other: Store, jobs: Jobs, proxy: Proxy, lost: Loss, database: str
+) -> None:
+    ids = await jobs.add_many(2, "e")
+    [running] = await claim(other)
+    await other.settle([dead(running, blocks=True)])
+    async with Database(make_conninfo(database, port=proxy.port), name="operator", pool_size=2) as operator:
+        # Two earlier transactions read the database's time and the jobs.
+        proxy.lose, proxy.spared = lost, 2
+        with pytest.raises(UNAVAILABLE):
+            await redrive(operator, ids[0])
+        assert await jobs.statuses(*ids) == ["dead" if lost == "commit" else "pending", "blocked"]
+        assert (await redrive(operator, ids[0])).changed == (1 if lost == "commit" else 0)
+    assert await jobs.value("SELECT count(*) FROM outbox.operation") == 1
+    assert await deliver(other) == ids
+
+
+async def expire(jobs: Jobs, id_: int, other: Store) -> list[str]:
+    """Lets the lease expire and reclaims the job, which has a budget of one attempt. Returns its status."""
+    await jobs.change(id_, EXPIRED)
+    return [job.status for job in await reclaim(other, webhook(max_attempts=1))]
+
+
+@pytest.mark.parametrize("lost", ["reply", "reply_with_error"])
+async def test_a_job_that_was_claimed_but_never_sent_does_not_die(
+    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+) -> None:
+    id_ = await jobs.add("e")
+    proxy.lose = lost
+    with pytest.raises(UNAVAILABLE):
+        await claim(store)
+    assert await expire(jobs, id_, other) == ["pending"]
+    assert await deliver(other) == [id_]
+
+
+async def test_a_job_that_was_chained_but_never_sent_does_not_die(
+    store: Store, other: Store, jobs: Jobs, proxy: Proxy
+) -> None:
+    _, second = await jobs.add_many(2, "e")
+    [running] = await claim(store)
+    proxy.lose = "reply"
+    await RecordingSettler(store).write(done(running, chain=True))
+    assert await jobs.statuses(second) == ["running"]
+    assert await expire(jobs, second, other) == ["pending"]
+    assert await deliver(other) == [second]
+
+
+async def test_a_second_expired_lease_beyond_the_budget_is_final(store: Store, other: Store, jobs: Jobs) -> None:
+    id_ = await jobs.add("e")
+    await claim(store)
+    assert await expire(jobs, id_, other) == ["pending"]
+    await claim(store)
+    assert await expire(jobs, id_, other) == ["dead"]

@@ -1,0 +1,8 @@
+import pytest
+
+from tests.system.package.build import ROOT, Built, build
+
+
+@pytest.fixture(scope="session")
+def built(tmp_path_factory: pytest.TempPathFactory) -> Built:
+    return build(ROOT, tmp_path_factory.mktemp("dist"))

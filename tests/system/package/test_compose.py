@@ -1,0 +1,164 @@
+"""docker-compose.yml: Compose validates it, and the commands of its services run as local processes."""
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import free_port
+
+ROOT = Path(__file__).parents[3]
+Service = dict[str, Any]
+
+# The image's entrypoint, for services that do not set their own.
+ENTRYPOINT = ["relay"]
+COMPLETED = "service_completed_successfully"
+
+
+def compose(*arguments: str) -> str:
+    """Returns the output of Compose; fails with its error message."""
+    argv = [f"{Path(sys.executable).parent}/docker-compose", "--file", f"{ROOT}/docker-compose.yml", *arguments]
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return str(done.stdout)
+
+
+@pytest.fixture(scope="module")
+def project() -> dict[str, Any]:
+    """The project as Compose parses it, with every profile."""
+    return dict(json.loads(compose("--profile", "*", "config", "--format", "json")))
+
+
+def relay_services(project: dict[str, Any]) -> dict[str, Service]:
+    """Returns the services that run the relay's image, each after its dependencies."""
+    left = {name: each for name, each in project["services"].items() if "build" in each}
+    ordered: dict[str, Service] = {}
+    while left:
+        ready = [name for name, each in left.items() if not left.keys() & each.get("depends_on", {}).keys()]
+        ordered |= {name: left.pop(name) for name in sorted(ready, key=lambda name: name == "producer")}
+    return ordered
+
+
+@dataclass(frozen=True)
+class Host:
+    """Replaces the host names, ports and paths of the containers by those of this machine."""
+
+    folder: Path
+    replaced: dict[str, str]
+
+    def mapped(self, text: str) -> str:
+        """Returns the text with every name replaced."""
+        for name, place in self.replaced.items():
+            text = text.replace(name, place)
+        return text
+
+    def lay_out(self, project: dict[str, Any], service: Service) -> None:
+        """Writes the service's configs to where its commands read them."""
+        for mount in service.get("configs", []):
+            content = Path(project["configs"][mount["source"]]["file"]).read_text()
+            (self.folder / Path(mount["target"]).name).write_text(self.mapped(content))
+
+    def argv(self, service: Service) -> list[str]:
+        """Returns the command line of the service."""
+        program, *arguments = (service["entrypoint"] or ENTRYPOINT) + (service["command"] or [])
+        start = {"relay": ["-m", "relay"], "python": []}[program]
+        return [sys.executable, *start, *map(self.mapped, arguments)]
+
+    def environment(self, service: Service) -> dict[str, str]:
+        """Returns the environment variables of the service."""
+        own = {name: self.mapped(text) for name, text in service["environment"].items()}
+        inherited = {name: text for name, text in os.environ.items() if not name.startswith("RELAY_")}
+        return {**inherited, "PYTHONPATH": str(ROOT), "RELAY_WEB_PORT": str(free_port()), **own}
+
+
+@pytest.mark.parametrize("profile", [(), ("--profile", "monitoring")])
+def test_compose_accepts_the_file(profile: tuple[str, ...]) -> None:
+    assert compose(*profile, "config", "--quiet") == ""
+
+
+def test_monitoring_starts_only_with_its_profile() -> None:
+    assert set(compose("config", "--services").split()) == {
+        *("postgres", "migrate", "sync", "relay", "second-relay", "receiver", "producer")
+    }
+
+
+def test_each_service_waits_for_its_dependencies(project: dict[str, Any]) -> None:
+    conditions = {
+        name: {other: dependency["condition"] for other, dependency in each.get("depends_on", {}).items()}
+        for name, each in relay_services(project).items()
+    }
+    assert conditions["migrate"] == {"postgres": "service_healthy"}
+    assert conditions["sync"] == {"migrate": COMPLETED}
+    assert conditions["relay"] == conditions["producer"] == {"sync": COMPLETED}
+
+
+def test_every_relay_service_runs_without_privileges(project: dict[str, Any]) -> None:
+    for service in relay_services(project).values():
+        assert service["read_only"] is True
+        assert service["cap_drop"] == ["ALL"]
+        assert service["security_opt"] == ["no-new-privileges:true"]
+        # Compose cannot copy an inline config into a read-only container, so each must be a file.
+        assert all("file" in project["configs"][each["source"]] for each in service["configs"])
+
+
+def test_every_image_has_a_version_and_every_mounted_file_exists(project: dict[str, Any]) -> None:
+    for name, service in project["services"].items():
+        assert not service["image"].endswith(":latest"), name
+        assert ":" in service["image"], name
+        for volume in service.get("volumes", []):
+            assert any(Path(volume["source"]).iterdir()), f"{name} mounts {volume['source']}"
+
+
+@pytest.fixture
+def host(tmp_path: Path, new_database: str) -> Host:
+    port = free_port()
+    return Host(
+        tmp_path,
+        {
+            "postgresql://postgres:relay@postgres:5432/shop": new_database,
+            "receiver:8000": f"127.0.0.1:{port}",
+            "8000": str(port),
+            "0.0.0.0": "127.0.0.1",
+            "/etc/relay": str(tmp_path),
+        },
+    )
+
+
+async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host, sandbox: Sandbox) -> None:
+    services = relay_services(project)
+    one_shot = {
+        name
+        for name in services
+        if any(each.get("depends_on", {}).get(name, {}).get("condition") == COMPLETED for each in services.values())
+    }
+    running = {}
+    for name, service in services.items():
+        host.lay_out(project, service)
+        log = host.folder / f"{name}.log"
+        running[log] = sandbox.start(host.argv(service), log=log, env=host.environment(service))
+        if name in one_shot:
+            code = await asyncio.to_thread(running[log].wait, 60)
+            sandbox.forget(running.pop(log))
+            assert code == 0, log.read_text()
+    logs = {log.stem: log for log in running}
+    assert set(logs) == {"receiver", "relay", "second-relay", "producer"}
+    for name, text, count in (
+        ("relay", "replica_started", 1),
+        ("second-relay", "replica_started", 1),
+        ("receiver", "order.paid", 3),
+    ):
+        async with asyncio.timeout(60):
+            while logs[name].read_text().count(text) < count:
+                assert all(process.poll() is None for process in running.values()), logs[name].read_text()
+                await asyncio.sleep(0.1)
+    for log, process in running.items():
+        code = await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
+        assert code == (0 if log.stem.endswith("relay") else -signal.SIGTERM), log.read_text()

@@ -1,0 +1,125 @@
+"""The contents of the wheel, the sdist and the requirements files."""
+
+import re
+import tarfile
+import zipfile
+from collections import defaultdict
+from email import message_from_bytes
+from email.message import Message
+from pathlib import Path
+
+import pytest
+
+from relay import __version__
+from relay.database.schema.migration import migrations
+from relay.database.statements import SQL
+from tests.system.package.build import ROOT, Built, build, unpack
+
+MIGRATIONS = {f"migrations/{migration.name}.sql" for migration in migrations()}
+STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/database/sql/*/*.sql")]
+
+
+def in_wheel(built: Built) -> set[str]:
+    with zipfile.ZipFile(built.wheel) as wheel:
+        return set(wheel.namelist())
+
+
+def in_sdist(built: Built) -> set[str]:
+    with tarfile.open(built.sdist) as sdist:
+        return {member.name.partition("/")[2] for member in sdist if member.isfile()}
+
+
+def metadata(built: Built) -> Message:
+    with zipfile.ZipFile(built.wheel) as wheel:
+        return message_from_bytes(wheel.read(f"outbox_relay-{__version__}.dist-info/METADATA"))
+
+
+def test_the_wheel_contains_every_migration(built: Built) -> None:
+    assert {name.removeprefix("relay/_schema/") for name in in_wheel(built) if name.endswith(".sql")} >= MIGRATIONS
+
+
+def test_the_wheel_contains_every_sql_statement(built: Built) -> None:
+    assert set(map(str, STATEMENTS)) <= in_wheel(built)
+
+
+def test_no_two_sql_statements_have_the_same_name() -> None:
+    assert sorted(path.stem for path in STATEMENTS) == sorted(SQL)
+
+
+def test_the_wheel_contains_the_licence_and_py_typed(built: Built) -> None:
+    assert {"relay/py.typed", f"outbox_relay-{__version__}.dist-info/licenses/LICENSE"} <= in_wheel(built)
+
+
+def test_the_wheel_contains_only_the_package(built: Built) -> None:
+    tops = {name.partition("/")[0] for name in in_wheel(built)}
+    assert tops == {"relay", f"outbox_relay-{__version__}.dist-info"}
+
+
+def test_the_sdist_can_be_built_and_tested(built: Built) -> None:
+    wanted = {"LICENSE", "README.md", "pyproject.toml", "Makefile", "requirements.txt", "requirements-demo.txt",
+              "requirements-dev.txt", "relay/py.typed", "tests/conftest.py"}  # fmt: skip
+    assert wanted | {f"schema/{name}" for name in MIGRATIONS} <= in_sdist(built)
+
+
+def test_the_sdist_builds_the_same_wheel(built: Built, tmp_path: Path) -> None:
+    again = build(unpack(built, tmp_path), tmp_path / "dist")
+    assert again.wheel.read_bytes() == built.wheel.read_bytes()
+
+
+def test_no_link_of_the_package_page_is_relative(built: Built) -> None:
+    page = re.sub(r"^```.*?^```$", "", str(metadata(built).get_payload()), flags=re.DOTALL | re.MULTILINE)
+    links = re.findall(r"\]\(([^)]+)\)", page)
+    # test_repository.py checks the page of a release, which keeps its links.
+    assert "Getting started" in page
+    assert [link for link in links if not link.startswith("https://")] == []
+
+
+def test_the_version_is_defined_once(built: Built) -> None:
+    assert metadata(built)["Version"] == __version__
+    sources = [ROOT / "pyproject.toml", *(ROOT / "relay").rglob("*.py")]
+    quoted = re.compile(rf"""["']{re.escape(__version__)}["']""")
+    assert [path.relative_to(ROOT).as_posix() for path in sources if quoted.search(path.read_text())] == [
+        "relay/__init__.py"
+    ]
+
+
+@pytest.mark.parametrize("name", [path.name for path in ROOT.glob("requirements*.txt")])
+def test_requirements_are_pinned_by_hash_and_name_no_address(name: str) -> None:
+    text = (ROOT / name).read_text()
+    assert "://" not in text
+    assert not re.search(r"^ *-", re.sub(r"--hash=sha256:[0-9a-f]{64}", "", text), re.MULTILINE)
+    logical = [line for line in text.replace("\\\n", "").splitlines() if line and not line.startswith("#")]
+    assert logical
+    assert [line for line in logical if "==" not in line or "--hash=sha256:" not in line] == []
+
+
+def test_the_requirements_files_pin_the_same_versions() -> None:
+    versions = defaultdict(set)
+    for path in ROOT.glob("requirements*.txt"):
+        pins = re.findall(r"^(\S+)==(\S+)", path.read_text(), re.MULTILINE)
+        for name in {name for name, _ in pins}:
+            versions[name].add(frozenset(version for each, version in pins if each == name))
+    assert {name: found for name, found in versions.items() if len(found) > 1} == {}
+
+
+def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Built) -> None:
+    [exporter] = [each for each in metadata(built).get_all("Requires-Dist", []) if "otlp-proto-http" in each]
+    assert "extra" not in exporter
+    assert "otlp" in metadata(built).get_all("Provides-Extra", [])
+
+
+def test_the_installation_page_has_every_dependency(built: Built) -> None:
+    page = (ROOT / "docs/deploy/installing.md").read_text()
+    dependencies = [each for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each]
+    names = {re.split(r"[^\w-]", each, maxsplit=1)[0] for each in dependencies}
+    extras = {f".[{each}]" for each in metadata(built).get_all("Provides-Extra", [])}
+    assert {name for name in names | extras if name not in page} == set()
+
+
+def test_the_requirements_pin_every_dependency_of_the_wheel(built: Built) -> None:
+    def name(requirement: str) -> str:
+        return re.split(r"[^\w.-]", requirement, maxsplit=1)[0].lower().replace("_", "-").replace(".", "-")
+
+    wanted = {name(each) for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each}
+    pinned = {name(line) for line in (ROOT / "requirements.txt").read_text().splitlines() if "==" in line}
+    assert wanted <= pinned

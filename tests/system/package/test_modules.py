@@ -1,0 +1,22 @@
+"""The packages for applications: one module each, which is installed without the relay."""
+
+import zipfile
+from email import message_from_bytes
+from pathlib import Path
+
+import pytest
+
+from relay import __version__
+from tests.system.package.build import ROOT, build
+
+
+@pytest.mark.parametrize("module", ["producers/python/outbox_producer", "receivers/python/outbox_receiver"])
+def test_a_module_for_applications_comes_alone(module: str, tmp_path: Path) -> None:
+    source = ROOT / module
+    information = f"{source.name}-{__version__}.dist-info"
+    with zipfile.ZipFile(build(source.parent, tmp_path).wheel) as wheel:
+        metadata = message_from_bytes(wheel.read(f"{information}/METADATA"))
+        found = {name for name in wheel.namelist() if not name.startswith(information)}
+        assert wheel.read(f"{information}/licenses/LICENSE") == (ROOT / "LICENSE").read_bytes()
+    assert found == {f"{source.name}/{path.name}" for path in source.iterdir() if path.is_file()}
+    assert [each for each in metadata.get_all("Requires-Dist", []) if "extra ==" not in each] == []

@@ -1,0 +1,67 @@
+"""The files for GitHub: nothing runs them here, so their parts are compared with what they name."""
+
+import re
+import subprocess
+import sys
+import zipfile
+from email import message_from_bytes
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.pages import ROOT, prose, text, tracked
+from tests.system.package.build import Built, build, unpack
+
+WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
+REPOSITORY = "https://git.example/team/relay"
+LINK = re.compile(r"\]\(([^)]+)\)")
+
+
+@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
+def test_a_workflow_pins_actions_and_names_what_exists(workflow: Path) -> None:
+    steps = [step for job in yaml.safe_load(workflow.read_text())["jobs"].values() for step in job["steps"]]
+    for action in (step["uses"] for step in steps if "uses" in step):
+        assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40}", action)
+    commands = "\n".join(step.get("run", "") for step in steps)
+    targets = set(re.findall(r"^([a-z-]+):", text("Makefile"), re.MULTILINE))
+    stages = set(re.findall(r"^stage ([\w-]+)", text(".ci/run"), re.MULTILINE))
+    for line in re.findall(r"^make ((?:[a-z-]+ ?)+)", commands, re.MULTILINE):
+        assert set(line.split()) <= targets
+    for line in re.findall(r"^bash \.ci/run(.*)$", commands, re.MULTILINE):
+        assert set(line.split()) <= stages
+
+
+def test_no_file_has_a_placeholder_for_the_repository_or_a_contact() -> None:
+    placeholder = re.compile(rb"\bOWNER[/]|outbox-relay[.]example")
+    assert [path for path in tracked() if path.is_file() and placeholder.search(path.read_bytes())] == []
+
+
+@pytest.fixture(scope="module")
+def released(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A copy of the sources, into which the release workflow's script has written the repository's address."""
+    sources = unpack(built, tmp_path_factory.mktemp("released"))
+    (sources / "PKG-INFO").unlink()  # a checkout has none, and the build would take the README from it
+    subprocess.run([sys.executable, ROOT / ".github/addresses.py", REPOSITORY, "v1"], cwd=sources, check=True)
+    return sources
+
+
+@pytest.mark.parametrize("folder", [".", "producers/python", "receivers/python"])
+def test_a_released_package_links_to_files_of_the_repository(released: Path, folder: str, tmp_path: Path) -> None:
+    with zipfile.ZipFile(build(released / folder, tmp_path).wheel) as wheel:
+        [name] = [name for name in wheel.namelist() if name.endswith("/METADATA")]
+        metadata = message_from_bytes(wheel.read(name))
+    urls = dict(each.split(", ") for each in metadata.get_all("Project-URL", []))
+    assert urls["Source"] == REPOSITORY
+    links = LINK.findall(prose(str(metadata.get_payload())))
+    assert len(links) == len(LINK.findall(prose(text(f"{folder}/README.md")))) > 0
+    for link in [*links, urls["Changelog"], urls["Documentation"]]:
+        found = re.fullmatch(rf"{re.escape(REPOSITORY)}/(?:blob|raw)/v1/([^#]+)(#.*)?", link)
+        assert found is not None, link
+        assert (ROOT / found[1]).exists(), link
+
+
+def test_the_released_chart_names_the_repository(released: Path) -> None:
+    before = yaml.safe_load(text("charts/relay/Chart.yaml"))
+    after = yaml.safe_load((released / "charts/relay/Chart.yaml").read_text())
+    assert after == before | {"home": REPOSITORY, "sources": [REPOSITORY]}

@@ -1,0 +1,108 @@
+"""The producers' page for Django, and the schema as a Django migration."""
+
+import asyncio
+import contextlib
+from pathlib import Path
+from typing import Any
+
+import django
+import pytest
+from django.conf import settings
+from django.db import connections
+from django.db.migrations.state import ProjectState
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.upgrade import script
+from tests.support.pages import snippet
+from tests.support.postgres import Postgres
+from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs
+from tests.system.producers.test_pages import names
+
+
+@pytest.fixture(scope="module")
+def fresh(postgres: Postgres) -> str:
+    """The DSN of a database without the schema."""
+    return postgres.create_database("django")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _configured(_shop: str, fresh: str) -> None:
+    settings.configure(DATABASES={"default": database(_shop) | {"USER": "shop"}, "fresh": database(fresh)})
+    django.setup()
+
+
+@pytest.fixture(scope="module")
+def page(_configured: None) -> dict[str, Any]:
+    """The names of the page. Django refuses to define its models twice."""
+    return names("django")
+
+
+def database(dsn: str) -> dict[str, Any]:
+    """Returns a connection string as Django's settings."""
+    parts = conninfo_to_dict(dsn)
+    return {
+        "ENGINE": "django.db.backends.postgresql",
+        "NAME": parts["dbname"],
+        "USER": parts["user"],
+        "HOST": parts["host"],
+        "PORT": parts["port"],
+    }
+
+
+@pytest.mark.usefixtures("shop")
+def test_django(shop_owner: str, page: dict[str, Any]) -> None:
+    try:
+        job_id = page["pay"](42, "19.99", TRACEPARENT)
+        with pytest.raises(django.db.Error, match=REFUSED):
+            page["pay"](13, "19.99")
+        assert_paid(shop_owner, job_id)
+        page["create"](CREATED)
+    finally:
+        connections.close_all()
+    assert_created(shop_owner)
+
+
+@pytest.mark.usefixtures("shop")
+def test_a_callback_on_commit_can_lose_the_event(shop_owner: str, page: dict[str, Any]) -> None:
+    def fail(_: int) -> None:
+        raise ConnectionError
+
+    exec(snippet("docs/produce/django.md", "wrong"), page)  # noqa: S102
+    try:
+        with pytest.raises(ConnectionError):
+            page["pay_and_maybe_tell"](42, fail)
+        assert page["Order"].objects.get(pk=42).status == "paid"
+    finally:
+        connections.close_all()
+    assert jobs(shop_owner) == []
+
+
+@pytest.mark.usefixtures("shop")
+def test_an_inner_block_rolls_back_the_order_and_its_job(shop_owner: str, page: dict[str, Any]) -> None:
+    try:
+        with page["transaction"].atomic():
+            with contextlib.suppress(ConnectionError), page["transaction"].atomic():
+                page["pay"](42, "19.99")
+                raise ConnectionError
+            page["create"](CREATED[:1])
+        assert page["Order"].objects.get(pk=42).status == "new"
+    finally:
+        connections.close_all()
+    assert {job[2] for job in jobs(shop_owner)} == {f"order-{CREATED[0]}"}
+
+
+async def test_django_migrates(fresh: str, tmp_path: Path) -> None:
+    (tmp_path / "outbox.sql").write_text(script())
+    page: dict[str, Any] = {"__file__": str(tmp_path / "0001_outbox.py"), "__name__": "0001_outbox"}
+    exec(snippet("schema/README.md", "django"), page)  # noqa: S102
+    # Django refuses synchronous calls in a thread with a running event loop.
+    await asyncio.to_thread(apply, page["Migration"])
+    assert (await compare(fresh)).verdict == "same"
+    assert await migrate(fresh) == []
+
+
+def apply(migration: Any) -> None:
+    """Applies a migration as `manage.py migrate` does."""
+    with contextlib.closing(connections["fresh"]) as connection, connection.schema_editor(atomic=True) as editor:
+        migration("0001_outbox", "shop").apply(ProjectState(), editor)

@@ -1,0 +1,29 @@
+"""The producers' page for FastAPI."""
+
+from typing import Any
+
+import httpx
+import pytest
+
+from tests.support.pages import blocks
+from tests.system.producers.scenario import jobs
+from tests.system.producers.test_pages import url
+
+SCOPE = ', scope="function"'
+
+
+@pytest.mark.parametrize(("scope", "status"), [(SCOPE, 500), ("", 200)], ids=["as written", "without the scope"])
+async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int) -> None:
+    monkeypatch.setenv("DATABASE_URL", url(shop, "postgresql+psycopg"))
+    [code] = blocks("docs/produce/fastapi.md", "python")
+    assert SCOPE in code
+    page: dict[str, Any] = {"__name__": "page"}
+    exec(code.replace(SCOPE, scope), page)  # noqa: S102
+    transport = httpx.ASGITransport(page["app"], raise_app_exceptions=False)
+    async with httpx.AsyncClient(transport=transport, base_url="http://shop") as client:
+        paid = await client.post("/orders/42/pay?total=19.99")
+        refused = await client.post("/orders/13/pay?total=19.99")
+    page["engine"].dispose()
+    assert (paid.status_code, paid.json()) == (200, 1)
+    assert refused.status_code == status
+    assert {job[2] for job in jobs(shop_owner)} == {"order-42"}

@@ -1,0 +1,176 @@
+"""The producers' pages that need only the development packages: those for Python and psql."""
+
+import subprocess
+from typing import Any
+
+import asyncpg
+import psycopg
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+from sqlalchemy import create_engine
+from sqlalchemy.orm import Session
+
+from relay.local.postgres import find_binaries
+from tests.support.pages import blocks
+from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs
+
+
+def names(page: str) -> dict[str, Any]:
+    """Returns the names that the Python code of a page defines."""
+    found: dict[str, Any] = {"__name__": page}
+    exec("\n".join(blocks(f"docs/produce/{page}.md", "python")), found)  # noqa: S102
+    return found
+
+
+def url(dsn: str, scheme: str) -> str:
+    """Returns a connection string as a URL for other drivers."""
+    parts = conninfo_to_dict(dsn)
+    return f"{scheme}://{parts['user']}@{parts['host']}:{parts['port']}/{parts['dbname']}"
+
+
+def psql(dsn: str, script: str) -> subprocess.CompletedProcess[str]:
+    """Runs a script with psql, which stops at the first error."""
+    command = [str(find_binaries() / "psql"), "-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", dsn]
+    return subprocess.run(command, input=script, capture_output=True, text=True, check=False, env={"PATH": ""})
+
+
+def test_psql(shop: str, shop_owner: str) -> None:
+    pay, *create = blocks("docs/produce/psql.md", "sql")
+    done = psql(shop, pay)
+    assert done.returncode == 0, done.stderr
+    refused = psql(shop, pay.replace("42", "13"))
+    assert REFUSED in refused.stderr
+    assert_paid(shop_owner, done.stdout.split()[2])
+    for each in create:
+        done = psql(shop, each)
+        assert done.returncode == 0, done.stderr
+    assert_created(shop_owner)
+
+
+def test_psycopg(shop: str, shop_owner: str) -> None:
+    page = names("psycopg")
+    with psycopg.connect(shop, autocommit=True) as connection:
+        job_id = page["pay"](connection, 42, "19.99", TRACEPARENT)
+        with pytest.raises(psycopg.errors.RaiseException, match=REFUSED):
+            page["pay"](connection, 13, "19.99")
+        assert_paid(shop_owner, job_id)
+        page["create"](connection, CREATED)
+    assert_created(shop_owner)
+
+
+async def test_asyncpg(shop: str, shop_owner: str) -> None:
+    page = names("asyncpg")
+    connection = await asyncpg.connect(url(shop, "postgresql"))
+    try:
+        job_id = await page["pay"](connection, 42, "19.99", TRACEPARENT)
+        with pytest.raises(asyncpg.exceptions.RaiseError, match=REFUSED):
+            await page["pay"](connection, 13, "19.99")
+        assert_paid(shop_owner, job_id)
+        await page["create"](connection, CREATED)
+    finally:
+        await connection.close()
+    assert_created(shop_owner)
+
+
+def test_sqlalchemy_core(shop: str, shop_owner: str) -> None:
+    page = names("sqlalchemy")
+    engine = create_engine(url(shop, "postgresql+psycopg"))
+    with engine.begin() as connection:
+        job_id = page["pay_core"](connection, 42, "19.99", TRACEPARENT)
+    with pytest.raises(Exception, match=REFUSED), engine.begin() as connection:
+        page["pay_core"](connection, 13, "19.99")
+    assert_paid(shop_owner, job_id)
+    with engine.begin() as connection:
+        page["create_core"](connection, CREATED)
+    engine.dispose()
+    assert_created(shop_owner)
+
+
+@pytest.fixture
+def orm() -> dict[str, Any]:
+    """The names of the page for SQLAlchemy, without its event listener."""
+    page = names("sqlalchemy")
+    page["event"].remove(Session, "after_flush", page["announce"])
+    return page
+
+
+def test_sqlalchemy_orm(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
+    engine = create_engine(url(shop, "postgresql+psycopg"))
+    with Session(engine) as session, session.begin():
+        job_id = orm["pay"](session, 42, "19.99", TRACEPARENT)
+    with pytest.raises(Exception, match=REFUSED), Session(engine) as session, session.begin():
+        orm["pay"](session, 13, "19.99")
+    assert_paid(shop_owner, job_id)
+    with Session(engine) as session, session.begin():
+        orm["create"](session, CREATED)
+    engine.dispose()
+    assert_created(shop_owner)
+
+
+def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
+    engine = create_engine(url(shop, "postgresql+psycopg"))
+    orm["event"].listen(Session, "after_flush", orm["announce"])
+    try:
+        with Session(engine) as session, session.begin():
+            session.get_one(orm["Order"], 42).status = "paid"
+            session.add_all(orm["Order"](id=order, status="new") for order in reversed(CREATED))
+        with pytest.raises(Exception, match=REFUSED), Session(engine) as session, session.begin():
+            session.get_one(orm["Order"], 13).status = "paid"
+    finally:
+        orm["event"].remove(Session, "after_flush", orm["announce"])
+        engine.dispose()
+    assert [(job[1], job[2], job[3]) for job in jobs(shop_owner) if job[0] == "billing"] == [
+        *(("order.created", f"order-{order}", f'{{"order_id": {order}}}') for order in CREATED),
+        ("order.changed", "order-42", '{"order_id": 42}'),
+    ]
+
+
+def test_triggers(shop: str, shop_owner: str) -> None:
+    [trigger] = blocks("docs/produce/triggers.md", "sql")
+    changes = """
+        BEGIN; SET LOCAL outbox.traceparent = 'TRACEPARENT'; UPDATE orders SET status = 'paid' WHERE id = 42; COMMIT;
+        UPDATE orders SET status = 'paid' WHERE id = 42;
+        INSERT INTO orders VALUES (1001, 'new');
+        DELETE FROM orders WHERE id = 1001;
+        BEGIN; UPDATE orders SET status = 'shipped'; ROLLBACK;
+        UPDATE orders SET status = 'paid' WHERE id = 13;
+    """
+    done = psql(shop, trigger + changes.replace("TRACEPARENT", TRACEPARENT))
+    assert REFUSED in done.stderr
+    assert [job[1:] for job in jobs(shop_owner) if job[0] == "search"] == [
+        ("order.paid", "order-42", '{"order_id" : 42, "status" : "paid"}', TRACEPARENT),
+        ("order.created", "order-1001", '{"order_id" : 1001, "status" : "new"}', None),
+        ("order.deleted", "order-1001", '{"order_id" : 1001, "status" : "new"}', None),
+    ]
+
+
+@pytest.mark.parametrize("as_owner", [False, True])
+def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: str, *, as_owner: bool) -> None:
+    [trigger] = blocks("docs/produce/triggers.md", "sql")
+    assert psql(shop, f"{trigger} CREATE SEQUENCE order_id START 5000;").returncode == 0
+    dsn = shop_owner if as_owner else shop
+    with psycopg.connect(dsn, autocommit=True) as one, psycopg.connect(dsn, autocommit=True) as other:
+        one.execute("INSERT INTO orders SELECT nextval('order_id'), 'new' FROM generate_series(1, 2)")
+        other.execute("INSERT INTO orders VALUES (nextval('order_id'), 'new')")
+        one.execute("UPDATE orders SET status = 'paid' WHERE id = 42")
+        assert [each.execute("SELECT lastval()").fetchall() for each in (one, other)] == [[(5001,)], [(5002,)]]
+    assert len(jobs(shop_owner)) == 2 * 4
+
+
+def test_an_event_is_enqueued_once_for_every_subscriber(shop: str, shop_owner: str) -> None:
+    table, enqueue, forget = (each.encode() for each in blocks("docs/produce/once.md", "sql"))
+    with psycopg.connect(shop) as connection:
+        connection.execute(table)
+        returned = []
+        for _ in range(2):
+            connection.execute("SELECT FROM orders WHERE id = 42 FOR UPDATE")
+            returned.append(len(connection.execute(enqueue).fetchall()))
+            assert connection.execute(forget).rowcount == 0
+            connection.commit()
+    assert returned == [1, 0]
+    assert [job[0] for job in jobs(shop_owner)] == ["billing", "search"]
+
+
+def test_an_insert_without_the_entitys_lock_is_refused(shop: str) -> None:
+    done = psql(shop, "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-42', '{}')")
+    assert "order-42 is not locked" in done.stderr

@@ -1,0 +1,119 @@
+"""One relay process with its own database, shared by all tests of a test process."""
+
+import contextlib
+import json
+import socket
+import ssl
+from collections.abc import AsyncIterator, Iterator, Mapping
+from itertools import chain
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.system.receivers import certificates
+from tests.system.receivers.hostile import NEW_SECRET, USUAL, Hostile, HostileSettings, Receivers
+from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named, one_port, port_of
+from tests.unit.http.receiver import receiving
+from tests.unit.http.test_tls import Authority
+
+PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 201)}
+
+
+@pytest.fixture(scope="session")
+def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    """The certificate authority that the relay trusts."""
+    return Authority(tmp_path_factory.mktemp("authority"))
+
+
+@pytest.fixture(scope="session")
+def revoked(authority: Authority) -> tuple[ssl.SSLContext, str]:
+    """A server with a revoked certificate, and a file with its authority and the revocation list."""
+    return certificates.revoked(authority)
+
+
+@pytest.fixture(scope="session")
+def listeners() -> Iterator[dict[str, list[socket.socket]]]:
+    """Listening sockets for the destinations that are not just on 127.0.0.1."""
+    six = ["::1"] if has_ipv6() else []
+    built = {
+        "moving": one_port("127.0.0.1", "127.0.0.2"),
+        "moved": one_port("127.0.0.1", "127.0.0.2"),
+        "dual": one_port("127.0.0.1", *six),
+        "literal": one_port(*(six or ["127.0.0.1"])),
+        "filtered": one_port("127.0.0.1"),
+    }
+    yield built
+    for listener in chain.from_iterable(built.values()):
+        listener.close()
+
+
+@pytest.fixture(scope="session")
+def destinations(
+    authority: Authority, revoked: tuple[ssl.SSLContext, str], listeners: dict[str, list[socket.socket]]
+) -> Iterator[HostileSettings]:
+    """The settings of every hostile destination."""
+    ports = {name: port_of(sockets[0]) for name, sockets in listeners.items()}
+    with filtering(listeners["filtered"][0]), closed() as closed_port:
+        yield {
+            **PLAIN,
+            "two": {"max_in_flight": 2},
+            "rotating": {"secrets": [{"env": "NEW_SECRET"}, {"env": "SECRET"}]},
+            "later": {"retry": {"base_s": 1.5, "cap_s": 1.5}},
+            "closed": {"url": f"http://127.0.0.1:{closed_port}/"},
+            "filtered": {"url": f"http://127.0.0.1:{ports['filtered']}/"},
+            **named(ports),
+            **certificates.secure(authority, revoked[1]),
+        }
+
+
+@pytest.fixture(scope="session")
+async def shared(
+    sandbox: Sandbox,
+    postgres: Postgres,
+    template: str,
+    tmp_path_factory: pytest.TempPathFactory,
+    destinations: HostileSettings,
+) -> AsyncIterator[Receivers]:
+    """The relay process with the good destination and the hostile ones."""
+    dsn, folder = postgres.create_database("receivers", template=template), tmp_path_factory.mktemp("receivers")
+    built = {name: Hostile(name) for name in destinations}
+    async with contextlib.AsyncExitStack() as stack:
+        good = await stack.enter_async_context(Receiver())
+        for destination in built.values():
+            destination.receiver = await stack.enter_async_context(receiving(destination.serve, buffer_bytes=4096))
+        installation = Installation(sandbox, folder, dsn)
+        installation.environment["NEW_SECRET"] = NEW_SECRET
+        _answer_names(installation.environment, folder)
+        settings = {name: _settings(own, built[name].receiver.port) for name, own in destinations.items()}
+        installation.configure({"good": {"url": good.url(), **USUAL, "deadline_s": 30}, **settings})
+        stack.push_async_callback(installation.close)
+        replica = await installation.start()
+        connection = await stack.enter_async_context(await psycopg.AsyncConnection.connect(dsn, autocommit=True))
+        receivers = Receivers(replica, connection, built)
+        await receivers.warm()
+        yield receivers
+
+
+def _answer_names(environment: dict[str, str], folder: Path) -> None:
+    table = folder / "names.json"
+    table.write_text(json.dumps(NAMES))
+    environment["NAMES"] = str(table)
+    environment["PYTHONPATH"] = f"{Path(__file__).parent / 'names'}:{environment['PYTHONPATH']}"
+
+
+def _settings(own: Mapping[str, object], port: int) -> dict[str, object]:
+    """Returns a destination's settings; `{port}` in its URL stands for the port it listens on."""
+    url = str(own.get("url", "http://127.0.0.1:{port}/hook")).replace("{port}", str(port))
+    return {**USUAL, "on_dead": "skip", **own, "url": url}
+
+
+@pytest.fixture(name="receivers")
+async def _street(shared: Receivers) -> AsyncIterator[Receivers]:
+    """The receivers; checks after each test that the relay is healthy."""
+    yield shared
+    await shared.assert_healthy()

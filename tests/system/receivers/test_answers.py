@@ -1,0 +1,116 @@
+"""Receivers with all kinds of responses, complete or not."""
+
+import asyncio
+
+import pytest
+
+from tests.system.receivers.hostile import Receivers, never
+from tests.unit.http.receiver import OK, Connection, Handler, answering
+
+NO_BODY = b"Content-Length: 0\r\n\r\n"
+
+
+@pytest.mark.parametrize("status", [200, 202, 204])
+async def test_any_2xx_status_delivers_the_job(receivers: Receivers, status: int) -> None:
+    result = await receivers.deliver(
+        receivers.destination(), answering(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
+    )
+    assert (result.status, result.attempts, result.failed) == ("done", 1, [])
+
+
+@pytest.mark.parametrize("status", [304, 404, 408, 425, 500, 599])
+async def test_any_other_status_is_a_failed_attempt(receivers: Receivers, status: int) -> None:
+    result = await receivers.deliver(
+        receivers.destination(), answering(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
+    )
+    assert (result.status, result.attempts, result.failed) == ("dead", 1, [("status", status)])
+
+
+@pytest.mark.parametrize("status", [301, 307])
+async def test_a_redirect_is_not_followed_and_its_host_is_recorded(receivers: Receivers, status: int) -> None:
+    destination, other = receivers.destination(), receivers.destination()
+    elsewhere = b"Location: http://localhost:%d/stolen?token=1\r\n" % other.receiver.port
+    result = await receivers.deliver(destination, answering(b"HTTP/1.1 %d X\r\n%s%s" % (status, elsewhere, NO_BODY)))
+    assert result.failed == [("status", status)]
+    assert (await receivers.detail(result.job)).endswith(", redirect to host localhost not followed")
+    assert other.connections == []
+
+
+@pytest.mark.parametrize("interim", [b"100 Continue\r\n", b"103 Early Hints\r\nLink: </a>; rel=preload\r\n"])
+async def test_an_interim_response_is_skipped(receivers: Receivers, interim: bytes) -> None:
+    result = await receivers.deliver(receivers.destination(), answering(b"HTTP/1.1 " + interim + b"\r\n", OK))
+    assert (result.status, result.failed) == ("done", [])
+
+
+async def test_http_1_0_needs_a_connection_for_each_job(receivers: Receivers) -> None:
+    destination = receivers.destination()
+    for _ in range(3):
+        result = await receivers.deliver(destination, answering(b"HTTP/1.0 200 OK\r\n\r\nfine"))
+        assert (result.status, result.failed) == ("done", [])
+    assert len(destination.connections) == 3
+
+
+@pytest.mark.parametrize("status", [200, 413])
+async def test_a_response_before_the_body_is_read_counts(receivers: Receivers, status: int) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(b"HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n" % status)
+        await connection.until_lost()
+
+    result = await receivers.deliver(receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw")
+    assert (result.status, result.failed) == (("done", []) if status == 200 else ("dead", [("status", 413)]))
+
+
+async def test_a_response_before_a_reset_counts(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(b"HTTP/1.1 413 X\r\nContent-Length: 0\r\n\r\n")
+        connection.reset()
+
+    destination = receivers.destination()
+    for _ in range(10):
+        result = await receivers.deliver(destination, handler, body=bytes(2**20), content_type="image/x-raw")
+        assert result.failed == [("status", 413)]
+
+
+def dripping(start: bytes) -> Handler:
+    """A handler that sends `start` and then single bytes without end."""
+
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.write(start)
+        while True:
+            await connection.write(b"x")
+            await asyncio.sleep(0.01)
+
+    return handler
+
+
+async def test_endless_headers_end_at_the_deadline_and_delay_nobody(receivers: Receivers) -> None:
+    result = await receivers.deliver(receivers.destination(), dripping(b"HTTP/1.1 200 OK\r\nX: "))
+    assert result.failed == [("deadline", None)]
+    assert await receivers.good_jobs_came_first(result)
+
+
+@pytest.mark.parametrize("status", [200, 500])
+async def test_an_endless_body_does_not_change_the_outcome(receivers: Receivers, status: int) -> None:
+    result = await receivers.deliver(
+        receivers.destination(), dripping(b"HTTP/1.1 %d X\r\nContent-Length: 1000000\r\n\r\n" % status)
+    )
+    assert (result.status, result.failed) == (("done", []) if status == 200 else ("dead", [("status", 500)]))
+
+
+async def test_40_hanging_requests_delay_no_other_destination(receivers: Receivers) -> None:
+    """The requests fill all slots of one destination, and take one of another."""
+    busy, other = receivers.destination(), receivers.destination()
+
+    async def hang(connection: Connection) -> None:
+        await connection.request()
+        await never()
+
+    busy.handler = other.handler = hang
+    jobs = [*await receivers.job(busy, count=40), *await receivers.job(other)]
+    for job in jobs:
+        result = await receivers.result(job)
+        assert result.failed == [("deadline", None)]
+        assert await receivers.good_jobs_came_first(result)

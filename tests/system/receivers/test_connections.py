@@ -1,0 +1,134 @@
+"""Receivers that do not accept the connection, or do not respond."""
+
+from tests.system.receivers.hostile import Receivers, never
+from tests.unit.http.receiver import OK, Connection, answering, keep_answering
+
+
+async def test_a_receiver_that_never_responds_delays_nobody(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.until_lost()
+
+    destination = receivers.destination()
+    result = await receivers.deliver(destination, handler)
+    assert result.failed == [("deadline", None)]
+    assert await receivers.good_jobs_came_first(result)
+    await destination.connections[0].lost.wait()
+
+
+async def test_a_receiver_that_never_reads_delays_nobody(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        connection.writer.transport.pause_reading()  # type: ignore[attr-defined]
+        await never()
+
+    result = await receivers.deliver(receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw")
+    assert result.failed == [("deadline", None)]
+    assert await receivers.good_jobs_came_first(result)
+
+
+async def test_closing_before_the_response_is_a_read_fault(receivers: Receivers) -> None:
+    result = await receivers.deliver(receivers.destination(), answering())
+    assert result.failed == [("read", None)]
+
+
+async def test_a_reset_before_the_response_is_a_read_fault(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        connection.reset()
+
+    result = await receivers.deliver(receivers.destination(), handler)
+    assert result.failed == [("read", None)]
+
+
+async def test_a_reset_during_the_request_is_a_write_or_read_fault(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.head()
+        connection.reset()
+
+    result = await receivers.deliver(receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw")
+    assert result.failed in ([("write", None)], [("read", None)])
+
+
+async def test_a_reset_of_a_reused_connection_costs_no_attempt(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.write(OK)
+        await connection.request()
+        if connection.number > 1:
+            await connection.write(OK)
+        connection.reset()
+
+    destination = receivers.destination()
+    for _ in range(2):
+        result = await receivers.deliver(destination, handler)
+        assert (result.status, result.attempts, result.failed) == ("done", 1, [])
+    assert len(destination.connections) == 2
+
+
+async def test_max_in_flight_limits_the_connections(receivers: Receivers) -> None:
+    opened: set[int] = set()
+    most = 0
+
+    async def handler(connection: Connection) -> None:
+        nonlocal most
+        opened.add(connection.number)
+        most = max(most, len(opened))
+        try:
+            await keep_answering(connection)
+        finally:
+            opened.discard(connection.number)
+
+    destination = receivers.destination("two")
+    destination.handler = handler
+    for job in await receivers.job(destination, count=50):
+        assert (await receivers.result(job)).failed == []
+    assert most <= 2
+
+
+async def test_resets_of_surplus_connections_lose_no_job(receivers: Receivers) -> None:
+    opened: set[int] = set()
+    refused = 0
+
+    async def handler(connection: Connection) -> None:
+        nonlocal refused
+        if len(opened) >= 2:
+            refused += 1
+            connection.reset()
+            return
+        opened.add(connection.number)
+        try:
+            await connection.request()
+            await connection.write(OK)
+        finally:
+            opened.discard(connection.number)
+
+    destination = receivers.destination()
+    destination.handler = handler
+    for job in await receivers.job(destination, count=20, max_attempts=1000):
+        result = await receivers.result(job)
+        assert result.status == "done"
+        assert {kind for kind, _ in result.failed} <= {"connect", "read", "write"}
+    assert refused > 0
+
+
+async def test_a_closed_port_is_a_connect_fault(receivers: Receivers) -> None:
+    [job] = await receivers.job(receivers.destination("closed"), max_attempts=2)
+    result = await receivers.result(job)
+    assert (result.status, result.failed) == ("dead", [("connect", None)] * 2)
+    assert (await receivers.detail(job)).endswith("Connection refused")
+
+
+async def test_a_filtered_port_is_a_connect_fault_and_delays_nobody(receivers: Receivers) -> None:
+    [job] = await receivers.job(receivers.destination("filtered"))
+    result = await receivers.result(job)
+    assert result.failed == [("connect", None)]
+    assert await receivers.good_jobs_came_first(result)
+
+
+async def test_data_before_the_request_is_not_a_response(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.write(b"220 mail.example ESMTP\r\n")
+        await connection.until_lost()
+
+    result = await receivers.deliver(receivers.destination(), handler)
+    assert result.failed in ([("protocol", None)], [("read", None)])

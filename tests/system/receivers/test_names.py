@@ -1,0 +1,110 @@
+"""Receivers whose host names resolve to all kinds of addresses.
+
+The relay process resolves these names itself (names/sitecustomize.py), so the machine needs no configuration.
+"""
+
+import socket
+
+import pytest
+
+from tests.system.receivers.hostile import Receivers
+from tests.system.receivers.hosts import filtering, has_ipv6, port_of, serving
+from tests.unit.http.receiver import OK, Connection, answering, keep_answering
+
+needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1")
+
+
+@pytest.mark.parametrize("name", ["nothing", "missing"])
+async def test_a_name_without_addresses_is_a_dns_fault(receivers: Receivers, name: str) -> None:
+    destination = receivers.destination(name)
+    result = await receivers.deliver(destination, answering(OK))
+    assert result.failed == [("dns", None)]
+    assert destination.connections == []
+
+
+async def test_a_job_is_delivered_once_its_name_resolves_again(receivers: Receivers) -> None:
+    result = await receivers.deliver(receivers.destination("healing"), answering(OK), max_attempts=5)
+    assert (result.status, result.failed) == ("done", [("dns", None)] * 2)
+
+
+@needs_ipv6
+async def test_an_unresponsive_ipv6_address_costs_no_attempt(
+    receivers: Receivers, listeners: dict[str, list[socket.socket]]
+) -> None:
+    live, dead = listeners["dual"]
+    with filtering(dead):
+        async with serving(answering(OK), live):
+            result = await receivers.deliver(receivers.destination("dual"), None)
+    assert (result.status, result.attempts, result.failed) == ("done", 1, [])
+
+
+async def test_the_public_policy_refuses_a_name_with_private_addresses(receivers: Receivers) -> None:
+    destination = receivers.destination("private")
+    result = await receivers.deliver(destination, answering(OK))
+    assert result.failed == [("egress", None)]
+    assert destination.connections == []
+
+
+async def test_a_name_of_the_metadata_address_is_refused(receivers: Receivers) -> None:
+    result = await receivers.deliver(receivers.destination("metadata"), answering(OK))
+    assert result.failed == [("egress", None)]
+    assert "169.254.169.254" in await receivers.detail(result.job)
+
+
+async def test_only_an_allowed_address_of_a_name_is_used(receivers: Receivers) -> None:
+    destination = receivers.destination("mixed")
+    result = await receivers.deliver(destination, answering(OK))
+    assert (result.status, result.failed, len(destination.connections)) == ("done", [], 1)
+
+
+async def test_a_name_may_resolve_differently_each_time(
+    receivers: Receivers, listeners: dict[str, list[socket.socket]]
+) -> None:
+    async with serving(answering(OK), *listeners["moving"]):
+        for _ in range(3):
+            result = await receivers.deliver(receivers.destination("moving"), None)
+            assert (result.status, result.failed) == ("done", [])
+
+
+async def test_a_new_address_of_a_name_is_used_under_steady_load(
+    receivers: Receivers, listeners: dict[str, list[socket.socket]]
+) -> None:
+    reached: set[str] = set()
+
+    async def handler(connection: Connection) -> None:
+        reached.add(connection.writer.get_extra_info("sockname")[0])
+        await keep_answering(connection)
+
+    async with serving(handler, *listeners["moved"]):
+        while "127.0.0.2" not in reached:
+            result = await receivers.deliver(receivers.destination("moved"), None)
+            assert (result.status, result.failed) == ("done", [])
+
+
+@needs_ipv6
+async def test_an_ipv6_address_has_brackets_in_the_host_header(
+    receivers: Receivers, listeners: dict[str, list[socket.socket]]
+) -> None:
+    heads: list[bytes] = []
+
+    async def handler(connection: Connection) -> None:
+        heads.append((await connection.request())[0])
+        await connection.write(OK)
+
+    async with serving(handler, *listeners["literal"]):
+        result = await receivers.deliver(receivers.destination("literal"), None)
+    assert (result.status, result.failed) == ("done", [])
+    assert b"\r\nHost: [::1]:%d\r\n" % port_of(listeners["literal"][0]) in heads[0]
+
+
+async def test_an_internationalised_name_is_sent_as_punycode(receivers: Receivers) -> None:
+    heads: list[bytes] = []
+
+    async def handler(connection: Connection) -> None:
+        heads.append((await connection.request())[0])
+        await connection.write(OK)
+
+    destination = receivers.destination("umlaut")
+    result = await receivers.deliver(destination, handler)
+    assert (result.status, result.failed) == ("done", [])
+    assert b"\r\nHost: xn--empfnger-3za.test:%d\r\n" % destination.receiver.port in heads[0]

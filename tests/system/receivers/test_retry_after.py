@@ -1,0 +1,121 @@
+"""Receivers that send Retry-After, or fail for a while."""
+
+import datetime as dt
+from collections.abc import Callable
+from email.utils import format_datetime
+
+import pytest
+
+from tests.support.table import rows, until, value
+from tests.system.receivers.hostile import Receivers
+from tests.unit.http.receiver import OK, Connection, Handler, answering
+
+NO_BODY = b"Content-Length: 0\r\n\r\n"
+
+
+def date_in(**time: float) -> Callable[[], str]:
+    """Returns a function for the date, since the suite may run for a while before the test needs it."""
+    return lambda: format_datetime(dt.datetime.now(dt.UTC) + dt.timedelta(**time), usegmt=True)
+
+
+def in_turn(*answers: bytes) -> Handler:
+    """A handler that gives these responses in turn, each on its own connection, and then repeats the last one."""
+    left = list(answers)
+
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.write(left.pop(0) if len(left) > 1 else left[0])
+
+    return handler
+
+
+FAR = 86_400  # the longest Retry-After that is obeyed
+
+
+@pytest.mark.parametrize(
+    ("hint", "at_least_s", "at_most_s"),
+    [
+        ("3600".__str__, 3_600, 3_600 * 1.25),
+        (date_in(hours=2), 6_900, 7_200 * 1.25),
+        (date_in(days=18_262), FAR, FAR * 1.25),
+        ("9999999999".__str__, FAR, FAR * 1.25),
+        ("3600.5".__str__, 3_600.5, 3_600.5 * 1.25),
+        ("60\r\nRetry-After: 3600\r\nRetry-After: soon".__str__, 3_600, 3_600 * 1.25),
+    ],
+    ids=["seconds", "date", "a date 50 years away", "300 years of seconds", "half a second", "the longest of three"],
+)
+@pytest.mark.parametrize("status", [429, 503])
+async def test_a_retry_after_of_up_to_a_day_holds_back_all_jobs(
+    receivers: Receivers, status: int, hint: Callable[[], str], at_least_s: float, at_most_s: float
+) -> None:
+    destination = receivers.destination()
+    destination.handler = answering(b"HTTP/1.1 %d X\r\nRetry-After: %s\r\n%s" % (status, hint().encode(), NO_BODY))
+    [first] = await receivers.job(destination, max_attempts=2)
+    await until(receivers.database, "SELECT count(*) = 1 FROM outbox.attempt WHERE job_id = %s", first)
+    [other] = await receivers.job(destination, max_attempts=2)
+    await receivers.assert_healthy()
+    assert await receivers.failed(first) == [("status", status)]
+    wait_s = await value(
+        receivers.database,
+        "SELECT extract(epoch FROM run_at - failed_at)::float FROM outbox.job JOIN outbox.attempt ON job_id = id"
+        " WHERE id = %s",
+        first,
+    )
+    assert at_least_s <= wait_s <= at_most_s
+    untouched = "SELECT status, attempts, claims FROM outbox.job WHERE id = %s"
+    assert await rows(receivers.database, untouched, other) == [("pending", 0, 0)]
+    assert len(destination.connections) == 1
+
+
+@pytest.mark.parametrize("hint", ["-1", "Infinity", "NaN", "1e9", "0x10", "soon", "", "Fri, 31 Dec 1999 00:00:00 GMT"])
+async def test_an_invalid_or_past_retry_after_is_ignored(receivers: Receivers, hint: str) -> None:
+    response = b"HTTP/1.1 429 X\r\nRetry-After: %s\r\n%s" % (hint.encode(), NO_BODY)
+    result = await receivers.deliver(receivers.destination(), in_turn(response, OK), max_attempts=2)
+    assert (result.status, result.attempts, result.failed) == ("done", 2, [("status", 429)])
+
+
+async def test_a_retry_after_with_a_malformed_body_is_obeyed(receivers: Receivers) -> None:
+    destination = receivers.destination()
+    destination.handler = answering(b"HTTP/1.1 429 X\r\nRetry-After: 3600\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
+    [job] = await receivers.job(destination, max_attempts=2)
+    await until(receivers.database, "SELECT run_at > now() + interval '59 min' FROM outbox.job WHERE id = %s", job)
+    assert await receivers.failed(job) == [("status", 429)]
+
+
+async def test_an_invalid_retry_after_is_in_the_detail(receivers: Receivers) -> None:
+    result = await receivers.deliver(
+        receivers.destination(), answering(b"HTTP/1.1 429 X\r\nRetry-After: soon\r\n" + NO_BODY)
+    )
+    assert (await receivers.detail(result.job)).endswith("Retry-After is neither seconds nor a date: 'soon'")
+
+
+async def test_all_jobs_are_delivered_after_the_breaker_was_open(receivers: Receivers) -> None:
+    destination = receivers.destination()
+    destination.handler = answering(b"HTTP/1.1 503 X\r\n" + NO_BODY)
+    failing = await receivers.job(destination, max_attempts=1000, count=20)
+    opened = "SELECT count(*) >= 10 FROM outbox.attempt WHERE job_id = ANY (%s)"
+    await until(receivers.database, opened, failing)
+    waiting = await receivers.job(destination, max_attempts=1, count=20)
+    destination.handler = answering(OK)
+    for job in [*failing, *waiting]:
+        assert (await receivers.result(job)).status == "done"
+    # While the breaker was open, only probes and requests in flight were charged.
+    assert sum([len(await receivers.failed(job)) for job in failing]) <= 20 + 10
+
+
+async def test_a_409_is_retried_with_the_same_idempotency_key(receivers: Receivers) -> None:
+    keys: list[bytes] = []
+
+    async def handler(connection: Connection) -> None:
+        head, _ = await connection.request()
+        keys.append(head.partition(b"Idempotency-Key: ")[2].split(b"\r\n")[0])
+        if len(keys) == 1:
+            return  # the response is lost, but the receiver processes the request
+        if len(keys) == 2:
+            await connection.write(b"HTTP/1.1 409 X\r\n" + NO_BODY)
+        else:
+            await connection.write(OK)
+
+    result = await receivers.deliver(receivers.destination(), handler, max_attempts=5, idempotency_key="order-42")
+    assert (result.status, result.attempts, result.failed) == ("done", 3, [("read", None), ("status", 409)])
+    assert keys == [b"order-42"] * 3

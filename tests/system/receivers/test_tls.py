@@ -1,0 +1,102 @@
+"""Receivers with an invalid certificate or TLS version."""
+
+import ssl
+import warnings
+from pathlib import Path
+
+import pytest
+
+from tests.system.receivers.hostile import Hostile, Receivers
+from tests.unit.http.receiver import Connection, Handler, keep_answering
+from tests.unit.http.test_tls import Authority
+
+
+def speaking(server: ssl.SSLContext) -> Handler:
+    """A handler that begins TLS and then responds to every request."""
+
+    async def handler(connection: Connection) -> None:
+        await connection.writer.start_tls(server)
+        await keep_answering(connection)
+
+    return handler
+
+
+async def refused(receivers: Receivers, destination: Hostile, server: ssl.SSLContext) -> str:
+    """Checks that both attempts of a job fail with a TLS fault; returns the detail of the last one."""
+    result = await receivers.deliver(destination, speaking(server), max_attempts=2)
+    assert (result.status, result.failed) == ("dead", [("tls", None)] * 2)
+    return await receivers.detail(result.job)
+
+
+async def test_a_trusted_receiver_gets_all_jobs_over_one_connection(receivers: Receivers, authority: Authority) -> None:
+    destination = receivers.destination("fine")
+    for _ in range(3):
+        assert (await receivers.deliver(destination, speaking(authority.server("localhost")))).status == "done"
+    assert len(destination.connections) == 1
+
+
+async def test_an_expired_certificate_is_not_trusted(receivers: Receivers, authority: Authority) -> None:
+    detail = await refused(receivers, receivers.destination("expired"), authority.server("localhost", expired=True))
+    assert "certificate has expired" in detail
+
+
+async def test_a_self_signed_certificate_is_not_trusted(receivers: Receivers, tmp_path: Path) -> None:
+    unknown = Authority(tmp_path)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    unknown.ca.private_key_pem.write_to_path(tmp_path / "key.pem")
+    server.load_cert_chain(unknown.file, tmp_path / "key.pem")
+    assert "self-signed certificate" in await refused(receivers, receivers.destination("self-signed"), server)
+
+
+async def test_a_certificate_for_another_host_is_not_trusted(receivers: Receivers, authority: Authority) -> None:
+    detail = await refused(receivers, receivers.destination("wrong-host"), authority.server("other.example"))
+    assert "Hostname mismatch" in detail
+
+
+async def test_a_receiver_with_tls_1_0_only_is_refused(receivers: Receivers, authority: Authority) -> None:
+    server = authority.server("localhost")
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)
+        server.minimum_version = server.maximum_version = ssl.TLSVersion.TLSv1
+    server.set_ciphers("DEFAULT@SECLEVEL=0")
+    await refused(receivers, receivers.destination("old"), server)
+
+
+@pytest.mark.parametrize("name", ["anonymous", "client"])
+async def test_a_configured_client_certificate_is_presented(
+    receivers: Receivers, authority: Authority, name: str
+) -> None:
+    server = authority.server("localhost")
+    server.maximum_version = (
+        ssl.TLSVersion.TLSv1_2
+    )  # with 1.3, the refusal arrives after the client's side of the handshake
+    server.verify_mode = ssl.CERT_REQUIRED
+    authority.ca.configure_trust(server)
+    if name == "client":
+        assert (await receivers.deliver(receivers.destination(name), speaking(server))).status == "done"
+    else:
+        await refused(receivers, receivers.destination(name), server)
+
+
+async def test_plain_http_on_an_https_port_is_a_tls_fault(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.reader.read(1)
+        await connection.write(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")
+        await connection.until_lost()
+
+    result = await receivers.deliver(receivers.destination("plain"), handler)
+    assert result.failed == [("tls", None)]
+
+
+async def test_an_endless_tls_handshake_delays_nobody(receivers: Receivers) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.until_lost()
+
+    result = await receivers.deliver(receivers.destination("silent"), handler)
+    assert result.failed == [("connect", None)]
+    assert await receivers.good_jobs_came_first(result)
+
+
+async def test_revocation_lists_are_ignored(receivers: Receivers, revoked: tuple[ssl.SSLContext, str]) -> None:
+    result = await receivers.deliver(receivers.destination("revoked"), speaking(revoked[0]))
+    assert (result.status, result.failed) == ("done", [])

@@ -1,0 +1,101 @@
+"""Passwords and tokens that change while a replica runs."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+from psycopg import errors
+
+from relay.database.connection.login import Connection as Login_Connection
+from relay.database.connection.login import Login
+from relay.database.connection.pool import Database
+from relay.errors import ConfigError
+from tests.conftest import POOLER, Connection
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.support.table import until
+from tests.system.runtime.rotation import Rotation, rotating
+
+INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', 'order-1', '{}')"
+
+pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler has passwords of its own")
+
+
+@pytest.fixture
+def rotation(database: str, tmp_path: Path) -> Iterator[Rotation]:
+    """The server asks this user for a password, and trusts all others."""
+    with rotating(database, tmp_path / "password") as rotation:
+        yield rotation
+
+
+@pytest.fixture
+def configured(installation: Installation, rotation: Rotation, receiver: Receiver) -> Installation:
+    """An installation that reads the password from the file."""
+    dsn = rotation.dsn(installation.dsn)
+    database = {"dsn": dsn, "password": {"file": str(rotation.file)}, "connect_timeout_s": 1}
+    installation.configure({"shop": {"url": receiver.url()}}, database=database)
+    return installation
+
+
+async def test_a_rotated_password_needs_no_restart(
+    configured: Installation, rotation: Rotation, connection: Connection, receiver: Receiver
+) -> None:
+    replica = await configured.start()
+    for _ in range(3):
+        before = len(receiver.arrivals)
+        for _ in range(5):
+            await connection.execute(INSERT)
+        password = await asyncio.to_thread(rotation.change)
+        rotation.file.write_text(password)
+        for _ in range(5):
+            await connection.execute(INSERT)
+        await receiver.wait_for(before + 10)
+    await until(connection, "SELECT every(status = 'done') FROM outbox.job")
+    assert [arrival.sequence for arrival in receiver.arrivals] == list(range(1, 31))
+    assert replica.logged("login_refused") == []
+    assert await replica.stop() == 0
+
+
+async def test_a_refused_password_is_not_reported_as_an_outage(
+    configured: Installation, rotation: Rotation, connection: Connection, receiver: Receiver
+) -> None:
+    replica = await configured.start()
+    password = await asyncio.to_thread(rotation.change)
+    while not replica.logged("login_refused", loop="scout"):
+        await asyncio.to_thread(rotation.end_sessions)
+        await asyncio.sleep(0.1)
+    [refused] = replica.logged("login_refused", loop="scout")
+    assert "authentication failed" in refused["why"]
+    status = await configured.command("status")
+    assert status.code == 3
+    assert "refuses the login: connection failed" in status.error
+    rotation.file.write_text(password)
+    await connection.execute(INSERT)
+    await receiver.wait_for(1)
+    # A session that was ended, and not used since, may have been the last fault.
+    await replica.event("database_back", loop="scout")
+    assert await replica.stop() == 0
+
+
+async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: Rotation, database: str) -> None:
+    old = rotation.file.read_text()
+    new = rotation.change()
+    dsn = rotation.dsn(database)
+    passwords = [old, new]
+    login = Login(lambda: psycopg.conninfo.make_conninfo(dsn, password=passwords.pop(0)))
+    async with await Login_Connection.connect(login=login):
+        assert login.refusal is None
+    login = Login(psycopg.conninfo.make_conninfo(dsn, password=old))
+    with pytest.raises(errors.InvalidPassword, match="password authentication failed"):
+        await Login_Connection.connect(login=login)
+
+
+async def test_a_missing_password_file_is_a_refused_login() -> None:
+    def read() -> str:
+        raise ConfigError("database: file /run/password cannot be read: No such file or directory")
+
+    async with Database(read, name="relay", connect_timeout_s=0.1) as connections:
+        with pytest.raises(errors.InvalidPassword, match=r"^database: file /run/password cannot be read"):
+            await connections.transact(("now", {}))

@@ -1,0 +1,67 @@
+"""Three databases, each with a relay of its own and the same destination (docs/deploy/several-databases.md)."""
+
+import asyncio
+import json
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import psycopg
+import pytest
+from aiohttp import web
+
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+from tests.support.receiver import Arrival, Receiver
+from tests.support.replica import Installation
+
+REGISTER = "INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.*}')"
+INSERT = """
+INSERT INTO outbox.job (topic, entity_key, payload)
+SELECT 'order.paid', 'order-' || n % 3, to_json(current_database()) FROM generate_series(1, 9) n
+"""
+
+
+@pytest.fixture
+async def relays(
+    sandbox: Sandbox, postgres: Postgres, template: str, tmp_path: Path
+) -> AsyncIterator[list[Installation]]:
+    """An installation for each database."""
+    async with AsyncExitStack() as stack:
+        found = []
+        for name in ("north", "south", "west"):
+            (tmp_path / name).mkdir()
+            found.append(Installation(sandbox, tmp_path / name, postgres.create_database(name, template=template)))
+            stack.push_async_callback(found[-1].close)
+        yield found
+
+
+async def test_three_databases_share_a_destination(relays: list[Installation], receiver: Receiver) -> None:
+    release = asyncio.Event()
+
+    async def hold(_arrival: Arrival) -> web.StreamResponse:
+        await release.wait()
+        return web.Response(status=204)
+
+    receiver.answer = hold
+    for relay in relays:
+        relay.configure({"billing": {"url": receiver.url(), "max_in_flight": 1}})
+        async with await psycopg.AsyncConnection.connect(relay.dsn, autocommit=True) as connection:
+            await connection.execute(REGISTER)
+            await connection.execute(INSERT)
+    await asyncio.gather(*(relay.start() for relay in relays))
+
+    # Limits add up: one request from each relay.
+    assert {json.loads(arrival.body) for arrival in await receiver.wait_arrived(3)} == {"north", "south", "west"}
+    release.set()
+    arrivals = await receiver.wait_for(27)
+
+    # Ids repeat, keys do not, and the order is that of each entity in each database.
+    assert {arrival.sequence for arrival in arrivals} == set(range(1, 10))
+    assert len({arrival.key for arrival in arrivals}) == 27
+    lanes = defaultdict(list)
+    for arrival in arrivals:
+        lanes[arrival.body, arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
+    assert len(lanes) == 9
+    assert [lane for lane in lanes.values() if lane != sorted(lane)] == []

@@ -1,0 +1,130 @@
+"""During an outage of the database nothing is lost or reordered, and the replicas recover without help."""
+
+import asyncio
+import time
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+
+import psycopg
+import pytest
+from aiohttp import web
+
+from tests.conftest import POOLER
+from tests.support.postgres import Postgres
+from tests.support.receiver import Arrival, Receiver
+from tests.support.replica import Installation, Replica
+from tests.support.table import counts, rows, until
+
+ENTITIES, JOBS, SLOTS = 16, 400, 4
+OUTAGE_S = 10.0
+# The shortest lease that the deadline allows: a claim whose result is lost is reclaimed only when its lease expires.
+SHORT = {"lease_s": 8.5, "drain_s": 8.5, "termination_grace_s": 20, "poll_s": 0.5}
+
+Outage = Callable[[Postgres, Sequence[Replica]], Awaitable[None]]
+
+
+async def stopped_for_ten_seconds(postgres: Postgres, replicas: Sequence[Replica]) -> None:
+    since_s = time.monotonic()
+    await asyncio.to_thread(postgres.stop)
+    for replica in replicas:
+        await replica.event("database_away")
+    # The test needs an outage of this length.
+    await asyncio.sleep(OUTAGE_S - (time.monotonic() - since_s))
+    await asyncio.to_thread(postgres.start)
+    for replica in replicas:
+        await replica.event("database_back")
+
+
+async def demoted(postgres: Postgres, replicas: Sequence[Replica]) -> None:
+    """A failover: the server returns as a standby and is promoted later."""
+    await asyncio.to_thread(postgres.stop)
+    await asyncio.to_thread(postgres.start, standby=True)
+    for replica in replicas:
+        await replica.event("database_away")
+    # Long enough for every loop and the listener to connect to the standby.
+    await asyncio.sleep(3)
+    assert [replica.process.poll() for replica in replicas] == [None, None]
+    async with await psycopg.AsyncConnection.connect(postgres.dsn(), autocommit=True) as connection:
+        await connection.execute("SELECT pg_promote()")
+    for replica in replicas:
+        await replica.event("database_back")
+
+
+async def crashed(postgres: Postgres, _replicas: Sequence[Replica]) -> None:
+    await asyncio.to_thread(postgres.kill)
+    await asyncio.to_thread(postgres.start)
+
+
+async def backends_terminated(postgres: Postgres, _replicas: Sequence[Replica]) -> None:
+    async with await psycopg.AsyncConnection.connect(postgres.dsn(), autocommit=True) as connection:
+        ended: list[int] = []
+        for _ in range(5):
+            found = await rows(
+                connection,
+                "SELECT pid, pg_terminate_backend(pid) FROM pg_stat_activity"
+                " WHERE datname = 'relay' AND application_name LIKE 'relay %%' AND pid <> ALL (%s)",
+                ended,
+            )
+            assert found
+            ended += [pid for pid, _ in found]
+            # The replicas have connected again. An ended backend may still be listed for a while.
+            await until(
+                connection,
+                "SELECT count(*) >= 2 FROM pg_stat_activity"
+                " WHERE datname = 'relay' AND application_name LIKE 'relay %%' AND pid <> ALL (%s)",
+                ended,
+            )
+
+
+@pytest.mark.parametrize("outage", [stopped_for_ten_seconds, crashed, demoted, backends_terminated])
+async def test_an_outage_loses_and_reorders_nothing(
+    outage: Outage, installation: Installation, database: str, receiver: Receiver, postgres: Postgres
+) -> None:
+    async def work(_arrival: Arrival) -> web.StreamResponse:
+        # Long enough that some jobs are in flight when the outage begins.
+        await asyncio.sleep(0.02)
+        return web.Response(status=204)
+
+    receiver.answer = work
+    installation.configure(
+        {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}}, replica=SHORT, defaults={"deadline_s": 3}
+    )
+    replicas = await installation.start_two()
+    async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
+        await connection.execute(
+            "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+            " SELECT 't', 'shop', 'entity-' || n %% %s, '{}' FROM generate_series(1, %s) n",
+            (ENTITIES, JOBS),
+        )
+    await receiver.wait_for(JOBS // 10)
+    await outage(postgres, replicas)
+
+    async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
+        await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", JOBS)
+        assert await counts(connection) == {"done": JOBS}
+        # NOTIFYs arrive again, except behind a pooler that swallows them.
+        if POOLER != "poll":
+            await until(
+                connection,
+                # pgpool-II resets the session of a client that has left, and keeps it under the same name.
+                "SELECT count(*) = 2 FROM pg_stat_activity WHERE query <> 'DISCARD ALL'"
+                " AND datname = current_database() AND application_name LIKE 'relay % listen'",
+            )
+        await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+        await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", JOBS + 1)
+    assert [replica.process.poll() for replica in replicas] == [None, None]
+    assert_in_order(receiver.arrivals)
+    assert [await replica.stop() for replica in replicas] == [0, 0]
+
+
+def assert_in_order(arrivals: Sequence[Arrival]) -> None:
+    """Asserts that each entity's jobs arrived in order, and no more of them twice than were in flight."""
+    lanes: dict[str, list[int]] = defaultdict(list)
+    for arrival in arrivals:
+        if "Relay-Entity-Key" in arrival.headers:
+            lanes[arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
+    assert sorted({job for lane in lanes.values() for job in lane}) == list(range(1, JOBS + 1))
+    for lane in lanes.values():
+        assert lane == sorted(lane)
+    twice = sum(number - 1 for lane in lanes.values() for number in Counter(lane).values())
+    assert twice <= 2 * SLOTS * 5

@@ -1,0 +1,294 @@
+"""A running replica applies a changed configuration as a whole, or not at all."""
+
+import asyncio
+import os
+import signal
+from collections import defaultdict
+from itertools import cycle
+from pathlib import Path
+
+import httpx
+from aiohttp import web
+from standardwebhooks import Webhook, WebhookVerificationError
+
+from tests.conftest import Connection
+from tests.support.postgres import free_port
+from tests.support.receiver import Arrival, Receiver, accept, status
+from tests.support.replica import SECRET, Installation, Replica
+from tests.support.table import counts, rows, until, value
+from tests.unit.http.receiver import keep_answering, receiving
+from tests.unit.http.test_tls import Authority
+
+TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
+ROTATED = "whsec_" + "REVG" * 8
+JOBS, ENTITIES = 600, 30
+INSERT = (
+    "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+    " SELECT 't', %s, 'entity-' || n %% %s, '{}' FROM generate_series(1, %s) n"
+)
+ONE = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
+
+
+def verifies(arrival: Arrival, secret: str) -> bool:
+    """Whether a request was signed with this secret."""
+    try:
+        Webhook(secret).verify(arrival.body, {name.lower(): text for name, text in arrival.headers.items()})
+    except WebhookVerificationError:
+        return False
+    return True
+
+
+async def reloaded(replica: Replica, *changed: str) -> None:
+    """Sends SIGHUP, and waits until exactly these keys have changed."""
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read", changed=sorted(changed))
+
+
+async def test_a_rotated_secret_is_used_without_a_signal(
+    installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
+) -> None:
+    file = tmp_path / "secret"
+    file.write_text(SECRET)
+    installation.configure({"shop": {"url": receiver.url(), "secrets": [{"file": str(file)}]}})
+    replica = await installation.start()
+    await connection.execute(ONE)
+    [before] = await receiver.wait_for(1)
+    file.write_text(ROTATED)
+    await replica.event("configuration_read", changed=["destinations.shop.secrets"])
+    await connection.execute(ONE)
+    [_, after] = await receiver.wait_for(2)
+    assert [verifies(before, SECRET), verifies(before, ROTATED)] == [True, False]
+    assert [verifies(after, SECRET), verifies(after, ROTATED)] == [False, True]
+    assert "REVG" not in repr(replica.events)
+
+
+async def test_a_configmap_whose_symlink_is_swapped_is_reloaded(
+    installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
+) -> None:
+    mounted = tmp_path / "mounted"
+    for number, path in enumerate(("/old", "/new")):
+        (mounted / f"..{number}").mkdir(parents=True)
+        installation.configure({"shop": {"url": receiver.url(path)}})
+        (tmp_path / "relay.yaml").rename(mounted / f"..{number}" / "relay.yaml")
+    (mounted / "..data").symlink_to("..0")
+    (mounted / "relay.yaml").symlink_to("..data/relay.yaml")
+    installation.environment["RELAY_CONFIG"] = str(mounted / "relay.yaml")
+    replica = await installation.start()
+    await connection.execute(ONE)
+    await receiver.wait_for(1)
+    (mounted / "..data_tmp").symlink_to("..1")
+    os.replace(mounted / "..data_tmp", mounted / "..data")  # noqa: PTH105 - as a kubelet does
+    await replica.event("configuration_read", changed=["destinations.shop.url"])
+    await connection.execute(ONE)
+    assert [arrival.path for arrival in await receiver.wait_for(2)] == ["/old", "/new"]
+
+
+async def test_the_next_attempt_trusts_a_replaced_authority(
+    installation: Installation, connection: Connection, tmp_path: Path
+) -> None:
+    old, new = (Authority(tmp_path / name) for name in ("old", "new"))
+    file = tmp_path / "ca.pem"
+    old.ca.cert_pem.write_to_path(str(file))
+    async with receiving(keep_answering, tls=new.server("localhost")) as receiver:
+        shop = {"url": f"https://localhost:{receiver.port}/", "tls": {"ca_file": str(file)}}
+        installation.configure({"shop": shop})
+        replica = await installation.start()
+        await connection.execute(ONE)
+        await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE error_class = 'tls'")
+        file.write_text("no certificate")
+        refused = await replica.event("configuration_refused")
+        assert refused["why"].startswith("destinations.shop.tls: cannot use the TLS files")
+        new.ca.cert_pem.write_to_path(str(file))
+        await replica.event("configuration_read", changed=["destinations.shop.tls.ca_file"])
+        await until(connection, "SELECT status = 'done' FROM outbox.job")
+
+
+async def test_an_invalid_file_is_refused_and_the_old_one_stays_in_use(
+    installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
+) -> None:
+    port = free_port()
+    installation.environment["RELAY_WEB_PORT"] = str(port)
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    installation.configure({"shop": {"url": receiver.url("/changed"), "max_in_flght": 3}})
+    refused = await replica.event("configuration_refused", level="error")
+    assert refused["why"] == (
+        f"{tmp_path}/relay.yaml:1: destinations.shop.max_in_flght: unknown key; did you mean max_in_flight?"
+    )
+    await connection.execute(ONE)
+    assert [arrival.path for arrival in await receiver.wait_for(1)] == ["/hook"]
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as client:
+        assert (await client.get("/readyz")).status_code == 200
+        assert "\nrelay_config_outdated 1.0\n" in (await client.get("/metrics")).text
+        installation.configure({"shop": {"url": receiver.url("/changed")}})
+        await reloaded(replica, "destinations.shop.url")
+        assert "\nrelay_config_outdated 0.0\n" in (await client.get("/metrics")).text
+    # Once, not with every poll.
+    assert len(replica.logged("configuration_refused")) == 1
+
+
+async def test_a_file_that_cannot_be_parsed_is_refused(
+    installation: Installation, receiver: Receiver, tmp_path: Path
+) -> None:
+    port = free_port()
+    installation.environment["RELAY_WEB_PORT"] = str(port)
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    file = tmp_path / "relay.yaml"
+    valid = file.read_text()
+    invalid = {
+        "%YAML 1.3\n---\n{}": "1: unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line",
+        "log: !!bool maybe": f"1: log: {TAG}",
+        'a: &a 1\nlog: !!int ""': f"2: log: {TAG}",
+        "log: 0x" + "f" * 5_000: "1: log: number with 5002 characters; quote it if it is text",
+        'log: "\\U00110000"': (
+            "1: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
+            " write the character itself"
+        ),
+        "[" * 5_000: "1: not YAML: while increasing flow level, exceeded maximum nesting depth",
+    }
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as client:
+        for text, why in invalid.items():
+            file.write_text(text)
+            replica.signal(signal.SIGHUP)
+            await replica.event("configuration_refused", why=f"{file}:{why}")
+            assert "\nrelay_config_outdated 1.0\n" in (await client.get("/metrics")).text
+    file.write_text(valid)
+    await replica.event("configuration_read")
+    assert replica.logged("loop_crashed") == []
+
+
+async def test_a_sighup_without_a_change_is_logged(installation: Installation, receiver: Receiver) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read", changed=[], needs_restart=[])
+
+
+async def test_keys_that_need_a_restart_are_named_and_the_rest_applied(
+    installation: Installation, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    installation.configure(
+        {"shop": {"url": receiver.url(), "rate_per_s": 5}},
+        database={"dsn": installation.dsn, "pool_size": 3},
+        replica={"poll_s": 0.25},
+        log={"level": "warning"},
+    )
+    replica.signal(signal.SIGHUP)
+    read = await replica.event("configuration_read")
+    assert read["changed"] == ["database.pool_size", "destinations.shop.rate_per_s", "log.level", "replica.poll_s"]
+    assert read["needs_restart"] == ["database.pool_size", "replica.poll_s"]
+
+
+async def test_a_deadline_longer_than_the_current_lease_is_refused(
+    installation: Installation, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    times = {"lease_s": 200, "drain_s": 190, "termination_grace_s": 300}
+    installation.configure({"shop": {"url": receiver.url(), "deadline_s": 100}}, replica=times)
+    replica.signal(signal.SIGHUP)
+    refused = await replica.event("configuration_refused")
+    assert "destinations.shop.deadline_s: 100 s + 5 s must be less than replica.lease_s, 90 s" in refused["why"]
+
+
+async def test_a_removed_destination_finishes_its_open_requests_only(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    answering = asyncio.Event()
+
+    async def wait(arrival: Arrival) -> web.StreamResponse:
+        if arrival.path == "/hook":
+            await answering.wait()
+        return await accept(arrival)
+
+    receiver.answer = wait
+    both: dict[str, dict[str, object]] = {
+        "shop": {"url": receiver.url(), "max_in_flight": 4},
+        "mail": {"url": receiver.url("/mail")},
+    }
+    installation.configure(both)
+    replica = await installation.start()
+    await connection.execute(INSERT, ("shop", ENTITIES, 40))
+    await receiver.wait_arrived(4)
+    installation.configure({"mail": both["mail"]})
+    await reloaded(replica, "destinations.shop")
+    answering.set()
+    await until(connection, "SELECT count(*) FILTER (WHERE status = 'running') = 0 FROM outbox.job")
+    assert await rows(connection, "SELECT attempts, count(*) FROM outbox.job WHERE status = 'done' GROUP BY 1") == [
+        (1, 4)
+    ]
+    assert await value(connection, "SELECT max(attempts) FROM outbox.job WHERE status <> 'done'") == 0
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
+    await receiver.wait_until(lambda arrivals: any(arrival.path == "/mail" for arrival in arrivals))
+    assert len(receiver.arrivals) == 5
+    installation.configure(both)
+    await reloaded(replica, "destinations.shop")
+    await until(connection, "SELECT count(*) = 41 FROM outbox.job WHERE status = 'done' AND attempts = 1")
+    assert replica.logged("job_reclaimed") == []
+
+
+async def test_changes_under_load_lose_and_reorder_nothing(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    async def work(arrival: Arrival) -> web.StreamResponse:
+        await asyncio.sleep(0.005)
+        return await accept(arrival)
+
+    receiver.answer = work
+    shop: dict[str, object] = {"url": receiver.url("/shop")}
+    mail: dict[str, object] = {"url": receiver.url("/mail")}
+    turns: cycle[dict[str, dict[str, object]]] = cycle(
+        [
+            {"shop": {**shop, "max_in_flight": 2}, "mail": {**mail, "max_in_flight": 30}},
+            {"shop": {**shop, "max_in_flight": 50}},
+            {"mail": {**mail, "rate_per_s": 200}},
+            {"shop": {**shop, "rate_per_s": 300}, "mail": {**mail, "max_in_flight": 1}},
+        ]
+    )
+    installation.configure({"shop": shop, "mail": mail})
+    replicas = await installation.start_two()
+    for name in ("shop", "mail"):
+        await connection.execute(INSERT, (name, ENTITIES, JOBS))
+    for done in range(100, 2 * JOBS - 200, 100):
+        await receiver.wait_for(done)
+        installation.configure(next(turns))
+        for replica in replicas:
+            replica.signal(signal.SIGHUP)
+    installation.configure({"shop": shop, "mail": mail})
+    for replica in replicas:
+        replica.signal(signal.SIGHUP)
+    await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", 2 * JOBS)
+    assert await counts(connection) == {"done": 2 * JOBS}
+    lanes: dict[tuple[str, str], list[int]] = defaultdict(list)
+    for arrival in receiver.arrivals:
+        lanes[arrival.path, arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
+    # Each job arrived once, and in order.
+    assert sum(map(len, lanes.values())) == 2 * JOBS
+    assert all(lane == sorted(lane) for lane in lanes.values())
+    for replica in replicas:
+        assert len(replica.logged("configuration_read")) > 1
+        assert replica.logged("configuration_refused") == replica.logged("job_reclaimed") == []
+
+
+async def test_a_changed_destination_keeps_its_retry_after(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    receiver.answer = status(503, Retry_After="3600")
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await connection.execute(ONE)
+    await receiver.wait_for(1)
+    await until(connection, "SELECT status = 'pending' FROM outbox.job")
+    receiver.answer = accept
+    installation.configure(
+        {"shop": {"url": receiver.url(), "max_in_flight": 3}, "mail": {"url": receiver.url("/mail")}}
+    )
+    await reloaded(replica, "destinations.mail", "destinations.shop.max_in_flight")
+    await connection.execute(ONE)
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
+    assert [arrival.path for arrival in await receiver.wait_for(2)] == ["/hook", "/mail"]
+    await until(connection, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'done'")
+    assert await counts(connection) == {"done": 1, "pending": 2}

@@ -1,0 +1,50 @@
+"""With an invalid destination a replica does not start, unless it is told to skip it."""
+
+import json
+
+from tests.conftest import Connection
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.support.table import rows, until
+
+INVALID = {"headers": {"Host": "other.example"}}
+REGISTERED = "SELECT name, topics, retired_at IS NULL FROM outbox.destination ORDER BY name"
+
+
+async def test_an_invalid_destination_keeps_the_replica_from_starting(
+    installation: Installation, receiver: Receiver
+) -> None:
+    installation.configure({"good": {"url": receiver.url()}, "bad": {"url": receiver.url(), **INVALID}})
+    done = await installation.command("run")
+    assert done.code == 2
+    assert "destinations.bad.headers.Host: header 'Host' is set by the relay and cannot be replaced" in done.error
+
+
+async def test_a_skipped_destination_delays_no_other_and_its_jobs_wait(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    valid = {"url": receiver.url(), "topics": ["t"]}
+    installation.configure({"good": valid, "bad": {**valid, "key_suffix": "b"}})
+    assert (await installation.command("sync")).code == 0
+    before = await rows(connection, REGISTERED)
+    await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
+
+    skip = {"skip_broken_destinations": True}
+    installation.configure({"good": valid, "bad": {**valid, "key_suffix": "b", **INVALID}}, replica=skip)
+    checked = await installation.command("check", "--json")
+    found = [json.loads(line) for line in checked.output.splitlines()]
+    assert checked.code == 0
+    [warning] = [each for each in found if each["level"] == "warning" and "bad" in each["sentence"]]
+    assert "destinations.bad.headers.Host" in warning["sentence"]
+    assert warning["sentence"].endswith("replicas skip this destination, and its jobs wait")
+
+    replica = await installation.start()
+    [skipped] = replica.logged("destination_skipped")
+    assert (skipped["level"], skipped["destination"]) == ("error", "bad")
+    assert "destinations.bad.headers.Host" in skipped["why"]
+    assert replica.logged("destination_not_configured") == []
+    await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'good'")
+    untouched = "SELECT status, attempts, claims FROM outbox.job WHERE destination = 'bad'"
+    assert await rows(connection, untouched) == [("pending", 0, 0)]
+    assert (await installation.command("sync")).code == 0
+    assert await rows(connection, REGISTERED) == before

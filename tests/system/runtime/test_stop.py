@@ -1,0 +1,223 @@
+"""How a replica stops after one signal, after two, and while a receiver or the database does not answer."""
+
+import asyncio
+import contextlib
+import os
+import platform
+import signal
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from tests.conftest import Connection
+from tests.integration.telemetry.traces.collector import Collector
+from tests.stress.faults.proxy import Proxy
+from tests.support.postgres import Postgres
+from tests.support.receiver import Arrival, Receiver
+from tests.support.replica import PATIENCE_S, Installation, Replica
+from tests.support.table import counts, rows
+
+SLOTS = 8
+# For a sitecustomize.py: sends a signal after all of the relay's own code has ended.
+_AT_EXIT = "import atexit, os\natexit.register(os.kill, os.getpid(), int(os.environ['AT_EXIT']))\n"
+_WITHOUT_UVLOOP = "import sys\nsys.modules['uvloop'] = None\n"
+
+Busy = Callable[..., Awaitable[Replica]]
+
+
+@pytest.fixture
+def answering(receiver: Receiver) -> asyncio.Event:
+    """The receiver answers only once this is set."""
+    answering = asyncio.Event()
+
+    async def wait(_arrival: Arrival) -> web.StreamResponse:
+        await answering.wait()
+        return web.Response(status=204)
+
+    receiver.answer = wait
+    return answering
+
+
+@pytest.fixture
+def busy(installation: Installation, connection: Connection, receiver: Receiver, answering: asyncio.Event) -> Busy:
+    """Starts a replica whose slots are all taken by requests that wait for `answering`; more jobs are due."""
+    assert not answering.is_set()
+
+    async def start(**settings: object) -> Replica:
+        installation.configure({"shop": {"url": receiver.url(), "max_in_flight": SLOTS, **settings}})
+        replica = await installation.start()
+        await connection.execute(
+            "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+            " SELECT 't', 'shop', 'entity-' || n %% 20, '{}' FROM generate_series(1, 40) n",
+            (),
+        )
+        await receiver.wait_arrived(SLOTS)
+        return replica
+
+    return start
+
+
+async def test_sigterm_finishes_open_requests_and_starts_no_more(
+    busy: Busy, connection: Connection, receiver: Receiver, answering: asyncio.Event
+) -> None:
+    replica = await busy()
+    replica.signal(signal.SIGTERM)
+    await replica.event("stopping", signal="SIGTERM", at_once=False)
+    answering.set()
+    assert await replica.ended() == 0
+    assert replica.logged("replica_stopped")
+    assert len(receiver.arrivals) == SLOTS
+    found = await counts(connection)
+    assert found.pop("done") == SLOTS
+    assert found.keys() <= {"pending", "blocked"}
+    # What was claimed ahead is given back uncharged.
+    unsent = await rows(connection, "SELECT DISTINCT attempts, locked_by FROM outbox.job WHERE status <> 'done'")
+    assert unsent == [(0, None)]
+
+
+async def test_a_second_sigterm_cuts_requests_off_without_charge(
+    busy: Busy, connection: Connection, receiver: Receiver
+) -> None:
+    replica = await busy()
+    replica.signal(signal.SIGTERM)
+    await replica.event("stopping", at_once=False)
+    replica.signal(signal.SIGTERM)
+    await replica.event("stopping", at_once=True)
+    # No attempt has failed: the requests were cut off long before their deadline.
+    assert await replica.ended() == 0
+    assert await rows(connection, "SELECT * FROM outbox.attempt") == []
+    assert (await counts(connection)).keys() <= {"pending", "blocked"}
+    sent = [arrival.sequence for arrival in receiver.arrivals]
+    released = "SELECT DISTINCT attempts, claims, status FROM outbox.job WHERE id = ANY (%s)"
+    assert await rows(connection, released, sent) == [(0, 1, "pending")]
+    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(0,)]
+
+
+async def test_sigterm_waits_no_longer_than_the_deadline(
+    busy: Busy, connection: Connection, receiver: Receiver
+) -> None:
+    replica = await busy(deadline_s=1, retry={"base_s": 60, "cap_s": 60})
+    replica.signal(signal.SIGTERM)
+    assert await replica.ended() == 0
+    assert not replica.logged("drain_cut_off")
+    assert (await counts(connection)).keys() <= {"pending", "blocked"}
+    failed = await rows(connection, "SELECT error_class, count(*) FROM outbox.attempt GROUP BY 1")
+    assert failed == [("deadline", len(receiver.arrivals))]
+
+
+async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, answering: asyncio.Event) -> None:
+    replica = await busy()
+    replica.signal(signal.SIGINT)
+    await replica.event("stopping", signal="SIGINT")
+    answering.set()
+    assert await replica.ended() == 0
+    assert (await counts(connection))["done"] == SLOTS
+
+
+class Frozen(Proxy):
+    """Once it is silenced, it does not answer on new connections either, such as those that cancel a statement."""
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self.silenced:
+            self._ends.append(writer)
+        else:
+            await super()._connected(reader, writer)
+
+
+async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_within_the_grace_period(
+    installation: Installation, receiver: Receiver, postgres: Postgres, database: str, connection: Connection
+) -> None:
+    # The least grace period for this drain.
+    grace = {"drain_s": 6.1, "termination_grace_s": 16.1}
+    async with Frozen(postgres.port) as proxy, Collector() as collector:
+
+        async def silence(_arrival: Arrival) -> web.StreamResponse:
+            proxy.silence()
+            return web.Response(status=204)
+
+        receiver.answer = silence
+        # The spans wait for the stop.
+        installation.environment |= {
+            "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.endpoint}/v1/traces",
+            "OTEL_BSP_SCHEDULE_DELAY": "3600000",
+        }
+        installation.dsn = database.replace(f":{postgres.port}/", f":{proxy.port}/")
+        installation.configure({"shop": {"url": receiver.url()}}, replica=grace, defaults={"deadline_s": 1})
+        replica = await installation.start()
+        await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+        await receiver.wait_for(1)
+        since_s = time.monotonic()
+        assert await replica.stop() == 0
+        assert time.monotonic() - since_s < grace["termination_grace_s"]
+    assert collector.named("deliver shop")
+    # The fixture takes this event for a bug.
+    replica.events.remove(await replica.event("outcomes_not_written"))
+
+
+@pytest.fixture
+def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[], Awaitable[None]]]:
+    """Makes the replicas' look-ups of a name without a dot hang. Yields a function that waits until one does.
+
+    glibc reads the file HOSTALIASES before it asks a name server, and this one is a pipe to which nothing is written.
+    """
+    if platform.libc_ver()[0] != "glibc":
+        pytest.skip("only glibc reads HOSTALIASES")
+    pipe, ends = tmp_path / "aliases", []
+    os.mkfifo(pipe)
+    installation.environment["HOSTALIASES"] = str(pipe)
+
+    async def wait() -> None:
+        async with asyncio.timeout(PATIENCE_S):
+            while not ends:
+                with contextlib.suppress(OSError):  # the pipe has no reader yet
+                    ends.append(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
+                await asyncio.sleep(0.01)
+
+    yield wait
+    for replica in installation.replicas:
+        replica.process.kill()
+        replica.process.wait()
+    for end in ends:
+        os.close(end)
+
+
+@pytest.mark.parametrize(
+    "groups",
+    [{"database": {"dsn": "postgresql://relay@hanging/app"}}, {"web": {"host": "hanging", "port": 8080}}],
+    ids=["in a thread", "in the event loop"],
+)
+async def test_a_hanging_look_up_does_not_keep_a_starting_replica_from_ending(
+    installation: Installation, receiver: Receiver, looked_up: Callable[[], Awaitable[None]], groups: dict[str, dict]
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, **groups)
+    replica = await installation.spawn()
+    await looked_up()
+    assert await replica.stop() == 0
+
+
+async def test_a_hanging_look_up_does_not_keep_a_stopped_replica_from_ending(
+    installation: Installation, receiver: Receiver, looked_up: Callable[[], Awaitable[None]]
+) -> None:
+    installation.environment["RELAY_DATABASE_LISTEN_DSN"] = "postgresql://relay@hanging/app"
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await looked_up()
+    assert await replica.stop() == 0
+    assert replica.logged("replica_stopped")
+
+
+@pytest.mark.parametrize("modules", ["", _WITHOUT_UVLOOP], ids=["uvloop", "asyncio"])
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
+async def test_a_late_signal_does_not_change_the_exit_code(
+    installation: Installation, receiver: Receiver, tmp_path: Path, number: signal.Signals, modules: str
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(_AT_EXIT + modules)
+    installation.environment["PYTHONPATH"] += f":{tmp_path}"
+    installation.environment["AT_EXIT"] = str(int(number))
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    assert await replica.stop() == 0
+    assert replica.logged("replica_stopped")

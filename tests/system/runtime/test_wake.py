@@ -1,0 +1,81 @@
+"""An idle replica finds a new job through a NOTIFY, or by polling."""
+
+import psycopg
+import pytest
+
+from tests.conftest import POOLER, Connection
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.support.table import until, value
+
+# With such rare sweeps, only claims use the pool.
+QUIET = {"sweep_s": 3600}
+IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
+SILENT_FOR = (
+    "SELECT now() - max(state_change) > %s * interval '1 s' FROM pg_stat_activity"
+    " WHERE datname = current_database() AND application_name LIKE 'relay %%' AND application_name NOT LIKE '%% listen'"
+)
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', %s)"
+
+
+@pytest.mark.skipif(POOLER == "poll", reason="a pooler in transaction mode swallows NOTIFY")
+async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, replica={"poll_s": 600}, retention=QUIET)
+    await installation.start()
+    # Pauses between polls double while no job is found. So after a silence, the next poll is at least as far away.
+    waits_s = {"announced": 0.0, "unannounced": 0.0}
+    for number in range(3):
+        for kind in waits_s:
+            await until(connection, IDLE)
+            await until(connection, SILENT_FOR, 0.8)
+            # With the role `replica` a session fires no triggers, so it sends no NOTIFY.
+            await connection.execute(
+                "SELECT set_config('session_replication_role', %s, false)",
+                ("replica" if kind == "unannounced" else "origin",),
+            )
+            # The job can arrive before the INSERT returns, so the arrivals are counted first.
+            arrived = len(receiver.arrivals)
+            await connection.execute(INSERT, (f'"{kind} {number}"',))
+            await receiver.wait_for(arrived + 1)
+            await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
+            waits_s[kind] += await value(
+                connection,
+                "SELECT extract(epoch FROM finished_at - created_at)::float8 FROM outbox.job ORDER BY id DESC LIMIT 1",
+            )
+    assert waits_s["announced"] < waits_s["unannounced"] / 2
+
+
+async def test_polling_finds_a_long_transaction_committed_unannounced(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, retention=QUIET)
+    async with await psycopg.AsyncConnection.connect(installation.dsn) as producer:
+        # The idle flag is not raised yet, so the trigger sends no NOTIFY.
+        await producer.execute(INSERT, ("1",))
+        await installation.start()
+        await until(connection, IDLE)
+        await producer.commit()
+    await receiver.wait_for(1)
+
+
+async def test_with_notify_off_jobs_are_found_by_polling_alone(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, replica={"notify": False}, retention=QUIET)
+    await installation.start()
+    await until(connection, SILENT_FOR, 0.1)
+    await connection.execute(INSERT, ("1",))
+    await receiver.wait_for(1)
+    assert await value(connection, "SELECT pg_sequence_last_value('outbox.idle')") == 0
+    listeners = (
+        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '% listen'"
+    )
+    assert await value(connection, listeners) == 0
+    # So PREPARE TRANSACTION works, which a NOTIFY would forbid.
+    await connection.execute("BEGIN")
+    await connection.execute(INSERT, ("2",))
+    await connection.execute("PREPARE TRANSACTION 'two'")
+    await connection.execute("COMMIT PREPARED 'two'")
+    await receiver.wait_for(2)

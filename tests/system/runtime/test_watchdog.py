@@ -1,0 +1,74 @@
+"""After a signal the watchdog ends a process that hangs, with the exit code that it would have had."""
+
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.replica import PATIENCE_S
+
+# The grace period is shorter than any that the configuration allows.
+PROGRAM = """
+import asyncio, sys, threading
+from relay.runtime.watchdog import Watchdog
+from relay.telemetry import configure_logging, event
+
+forever = threading.Event().wait
+configure_logging("info", "json")
+{before}
+
+async def main():
+    with Watchdog(1.3) as watchdog:
+        stopping = asyncio.Event()
+        watchdog.forward_to(lambda number: stopping.set())
+        {body}
+
+asyncio.run(main())
+"""
+READY = "print(flush=True)"
+
+
+def stopped(body: str, before: str = "") -> tuple[int, str]:
+    """Runs `body` under the watchdog, and sends SIGTERM when it has printed a line. Returns the exit code and log."""
+    argv = [sys.executable, "-c", PROGRAM.format(body=body, before=before)]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            process.stdout.readline()
+            process.send_signal(signal.SIGTERM)
+            return process.wait(PATIENCE_S), process.stderr.read()
+        finally:
+            process.kill()
+
+
+def test_a_blocked_event_loop_is_cut_off() -> None:
+    code, log = stopped(f"{READY}; forever()")
+    assert code == 0
+    assert '"event": "stop_cut_off"' in log
+
+
+def test_a_log_that_nobody_reads_does_not_keep_the_process() -> None:
+    code, _ = stopped(f"{READY}; event(30, 'long', text='x' * 2**21); forever()")
+    assert code == 0
+
+
+@pytest.mark.parametrize(("failure", "expected"), [("sys.exit(3)", 3), ("1 / 0", 1)])
+def test_a_failed_process_that_waits_for_a_thread_keeps_its_exit_code(failure: str, expected: int) -> None:
+    loop = "asyncio.get_running_loop()"
+    code, log = stopped(f"{loop}.run_in_executor(None, forever); {loop}.call_soon(lambda: {READY}); {failure}")
+    assert code == expected
+    assert "stop_cut_off" not in log
+
+
+def test_a_signal_that_an_older_thread_receives_stops_in_order() -> None:
+    before = "import signal; agent = threading.Thread(target=forever, daemon=True); agent.start()"
+    body = "signal.pthread_kill(agent.ident, signal.SIGINT); await stopping.wait(); event(20, 'drained')"
+    done = subprocess.run(
+        [sys.executable, "-c", PROGRAM.format(body=body, before=before)],
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
+        check=False,
+    )
+    assert done.returncode == 0
+    assert '"event": "drained"' in done.stderr

@@ -1,0 +1,130 @@
+"""A running replica logs once if a table or a privilege is missing, and goes on when it is restored."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from tests.conftest import POOLER, Connection
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation, Replica
+from tests.support.table import until
+
+
+@asynccontextmanager
+async def withdrawn(connection: Connection, away: str, back: str) -> AsyncIterator[None]:
+    """Runs the statement `away`, and in the end `back`, which undoes it."""
+    await connection.execute(away.encode())
+    try:
+        yield
+    finally:
+        await connection.execute(back.encode())
+
+
+@pytest.fixture
+async def login(connection: Connection) -> AsyncIterator[str]:
+    """A user whose only privileges come from the role `outbox_relay`."""
+    await connection.execute("CREATE ROLE relay_withdrawn LOGIN IN ROLE outbox_relay")
+    yield "relay_withdrawn"
+    await connection.execute("DROP ROLE relay_withdrawn")
+
+
+async def assert_delivers(connection: Connection) -> None:
+    """Inserts a job and waits until it is done."""
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+    await until(connection, "SELECT every(status = 'done') FROM outbox.job")
+
+
+async def assert_logged_once(replica: Replica, event: str, loop: str) -> None:
+    """Asserts that the loop logs a fault once, with advice."""
+    logged = await replica.event(event, loop=loop)
+    assert logged["level"] == "error"
+    assert "relay check" in logged["advice"]
+    assert len(replica.logged(event, loop=loop)) == 1
+    assert replica.logged("loop_crashed") == []
+
+
+@pytest.mark.parametrize(
+    ("away", "back", "loop"),
+    [
+        ("ALTER TABLE outbox.job RENAME TO other", "ALTER TABLE outbox.other RENAME TO job", "scout"),
+        ("ALTER SCHEMA outbox RENAME TO other", "ALTER SCHEMA other RENAME TO outbox", "scout"),
+        ("ALTER SEQUENCE outbox.idle RENAME TO other", "ALTER SEQUENCE outbox.other RENAME TO idle", "beat"),
+        (
+            "ALTER TABLE outbox.sample DROP CONSTRAINT sample_pkey",
+            "ALTER TABLE outbox.sample ADD CONSTRAINT sample_pkey PRIMARY KEY (latest)",
+            "sample",
+        ),
+    ],
+    ids=["a table", "the schema", "a sequence", "a key"],
+)
+async def test_a_missing_object_is_logged_once_and_when_restored(
+    away: str, back: str, loop: str, installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await assert_delivers(connection)
+    async with withdrawn(connection, away, back):
+        await assert_logged_once(replica, "schema_missing", loop)
+    await replica.event("database_back", loop=loop, after="schema_missing")
+    await assert_delivers(connection)
+    assert await replica.stop() == 0
+
+
+@pytest.mark.parametrize(
+    ("away", "back"),
+    [
+        ("REVOKE SELECT ON outbox.job FROM outbox_relay", "GRANT SELECT ON outbox.job TO outbox_relay"),
+        ("REVOKE outbox_relay FROM relay_withdrawn", "GRANT outbox_relay TO relay_withdrawn"),
+    ],
+    ids=["a grant", "the role"],
+)
+@pytest.mark.skipif(bool(POOLER), reason="the pooler's users are not the role that loses its privilege")
+async def test_a_missing_privilege_is_logged_once_and_when_restored(
+    away: str, back: str, installation: Installation, connection: Connection, receiver: Receiver, login: str
+) -> None:
+    installation.dsn = make_conninfo(installation.dsn, user=login)
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await assert_delivers(connection)
+    async with withdrawn(connection, away, back):
+        await assert_logged_once(replica, "privilege_missing", "scout")
+    await replica.event("database_back", loop="scout", after="privilege_missing")
+    await assert_delivers(connection)
+    assert await replica.stop() == 0
+
+
+IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
+
+
+@pytest.mark.parametrize(
+    ("away", "back"),
+    [
+        ("ALTER SEQUENCE outbox.idle RENAME TO other", "ALTER SEQUENCE outbox.other RENAME TO idle"),
+        ("ALTER SCHEMA outbox RENAME TO other", "ALTER SCHEMA other RENAME TO outbox"),
+        ("BEGIN; ALTER SEQUENCE outbox.idle OWNED BY NONE", "ROLLBACK"),
+    ],
+    ids=["the flag of idle replicas", "the schema", "a locked sequence"],
+)
+async def test_a_replica_stops_in_order_without_its_idle_flag(
+    away: str, back: str, installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await until(connection, IDLE)
+    async with withdrawn(connection, away, back):
+        assert await replica.stop() == 0
+
+
+@pytest.mark.skipif(bool(POOLER), reason="the pooler's users are not the role that loses its privilege")
+async def test_a_replica_stops_in_order_without_a_privilege(
+    installation: Installation, connection: Connection, receiver: Receiver, login: str
+) -> None:
+    installation.dsn = make_conninfo(installation.dsn, user=login)
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    await until(connection, IDLE)
+    sequence = "UPDATE ON SEQUENCE outbox.idle"
+    async with withdrawn(connection, f"REVOKE {sequence} FROM outbox_relay", f"GRANT {sequence} TO outbox_relay"):
+        assert await replica.stop() == 0

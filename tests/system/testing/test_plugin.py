@@ -1,0 +1,221 @@
+"""The pytest plugin `relay.testing`, and its page."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import psycopg
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+import outbox_receiver
+from tests.support.pages import ROOT, blocks, snippet
+from tests.support.postgres import Postgres
+
+if TYPE_CHECKING:
+    from relay.testing import Outbox
+
+pytest_plugins = ["relay.testing"]
+
+INSERT = b"INSERT INTO outbox.job (topic, payload, max_attempts) VALUES ('order.paid', '{}', 1)"
+KEYED = b"INSERT INTO outbox.job (topic, payload, idempotency_key) VALUES ('order.paid', '{}', 'order-42')"
+PASSWORD = "p%40ss-of-the-ci"
+PARALLEL = """
+import os
+
+import psycopg
+import pytest
+
+pytestmark = pytest.mark.parametrize("number", range(6))
+DSN = os.environ["TEST_DATABASE"].replace("+psycopg", "")
+INSERT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', %s, '{}')"
+
+
+def test_only_its_own_events_arrive(outbox, number):
+    outbox.fail_next(500)
+    with psycopg.connect(DSN) as connection:
+        connection.cursor().executemany(INSERT, [[f"order-{number}"]] * 3)
+    arrived = [outbox.delivered("order.paid") for _ in range(3)]
+    assert [(each.entity_key, each.attempt) for each in arrived] == [(f"order-{number}", n) for n in (2, 1, 1)]
+    outbox.nothing_waits()
+"""
+CLEAN = """
+
+@pytest.fixture(autouse=True)
+def clean():
+    import psycopg
+
+    with psycopg.connect(os.environ["TEST_DATABASE"].replace("+psycopg", "")) as connection:
+        connection.execute("TRUNCATE outbox.job, outbox.destination RESTART IDENTITY")
+"""
+
+
+@pytest.fixture(scope="session")
+def outbox_dsn(postgres: Postgres) -> str:
+    """The DSN of a database without the schema."""
+    return postgres.create_database("application")
+
+
+@pytest.fixture
+def application(outbox: "Outbox", outbox_dsn: str) -> Iterator[psycopg.Connection]:
+    """A connection of the application under test."""
+    outbox.timeout_s = 30.0
+    with psycopg.connect(outbox_dsn, autocommit=True) as connection:
+        yield connection
+
+
+def next_test(outbox: "Outbox") -> None:
+    """Do what the fixture does between two tests."""
+    outbox.end()
+    outbox.begin()
+
+
+def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:
+    """Run the tests of an application; return all that pytest prints."""
+    folders = (ROOT, ROOT / "producers/python", ROOT / "receivers/python", folder)
+    argv = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
+    environment = {"PATH": os.environ["PATH"], "PYTHONPATH": ":".join(map(str, folders)), **variables}
+    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, env=environment)
+    return done.stderr + done.stdout
+
+
+def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
+    for name, file in (("conftest", "conftest.py"), ("producer", "test_producer.py"), ("receiver", "test_receiver.py")):
+        (tmp_path / file).write_text(snippet("docs/produce/testing.md", name))
+    (tmp_path / "shop.py").write_text(blocks("docs/receive/flask.md", "python")[0])
+    with psycopg.connect(new_database) as connection:
+        connection.execute(outbox_receiver.SCHEMA.encode())
+        connection.execute("CREATE TABLE payment (order_id bigint NOT NULL, total numeric NOT NULL)")
+    parts = {key: str(value) for key, value in conninfo_to_dict(new_database).items()}
+    libpq = {"PGHOST": parts["host"], "PGPORT": parts["port"], "PGUSER": parts["user"], "PGDATABASE": parts["dbname"]}
+    printed = run_pytest(tmp_path, TEST_DATABASE=new_database, **libpq)
+    assert printed.splitlines()[-1].startswith("3 passed"), printed
+
+
+def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_database: str, tmp_path: Path) -> None:
+    rules = postgres.home / "pg_hba.conf"
+    rules.write_text("host all ci 127.0.0.1/32 scram-sha-256\n" + rules.read_text())
+    with psycopg.connect(new_database, autocommit=True) as connection:
+        connection.execute("CREATE ROLE ci LOGIN SUPERUSER PASSWORD 'p@ss-of-the-ci'")
+        connection.execute("SELECT pg_reload_conf()")
+    (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest") + CLEAN)
+    (tmp_path / "test_parallel.py").write_text(PARALLEL)
+    url = new_database.replace("://postgres@", f"+psycopg://ci:{PASSWORD}@")
+    printed = run_pytest(tmp_path, "-n2", TEST_DATABASE=url)
+    assert printed.splitlines()[-1].startswith("6 passed"), printed
+
+
+def test_a_database_that_cannot_be_used_is_named_without_its_password(postgres: Postgres, tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
+    (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
+    printed = run_pytest(tmp_path, TEST_DATABASE=postgres.dsn("missing").replace("@", f":{PASSWORD}@"))
+    assert 'database "missing" does not exist' in printed
+    assert "ss-of-the-ci" not in printed
+
+
+@pytest.mark.parametrize(
+    "tables", ["outbox.job", "outbox.destination", "outbox.job, outbox.destination, outbox.replica"]
+)
+def test_jobs_arrive_after_a_truncation(outbox: "Outbox", application: psycopg.Connection, tables: str) -> None:
+    application.execute(INSERT)
+    outbox.nothing_waits()
+    next_test(outbox)
+    application.execute(f"TRUNCATE {tables} RESTART IDENTITY")
+    application.execute(KEYED)
+    assert outbox.delivered("order.paid").key == "order-42"
+    outbox.nothing_waits()
+
+
+def test_a_job_that_waits_after_a_truncation_is_noticed(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.execute(INSERT)
+    next_test(outbox)
+    application.execute("TRUNCATE outbox.job RESTART IDENTITY")
+    application.execute("INSERT INTO outbox.job (topic, payload, run_at) VALUES ('a', '{}', now() + interval '1 h')")
+    outbox.timeout_s = 0.1
+    with pytest.raises(pytest.fail.Exception, match=r"job 1 \(a\) for test is pending$"):
+        outbox.nothing_waits()
+
+
+def test_a_schema_that_was_dropped_is_there_for_the_next_test(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
+    outbox.end()
+    application.execute("DROP SCHEMA outbox CASCADE")
+    outbox.begin()
+    application.execute(INSERT)
+    assert outbox.delivered("order.paid").sequence == 1
+
+
+def test_two_tests_can_use_the_same_key(outbox: "Outbox", application: psycopg.Connection) -> None:
+    for _ in range(2):
+        application.execute(KEYED)
+        assert not outbox.delivered("order.paid").duplicate
+        next_test(outbox)
+
+
+def test_a_410_does_not_pause_the_next_test(outbox: "Outbox", application: psycopg.Connection) -> None:
+    outbox.fail_next(410)
+    application.execute(INSERT)
+    outbox.timeout_s = 0.1
+    while not application.execute("SELECT FROM outbox.destination WHERE paused_at IS NOT NULL").fetchall():
+        pass
+    with pytest.raises(pytest.fail.Exception, match="is pending: 410 Gone"):
+        outbox.nothing_waits()
+    next_test(outbox)
+    outbox.timeout_s = 30.0
+    application.execute(KEYED)
+    assert outbox.delivered("order.paid").key == "order-42"
+
+
+def test_a_job_from_before_the_test_takes_no_planned_failure(outbox: "Outbox", application: psycopg.Connection) -> None:
+    outbox.end()
+    application.execute(
+        "INSERT INTO outbox.job (topic, entity_key, payload, run_at) VALUES ('old', 'a', '{}', now() + '0.5 s')"
+    )
+    outbox.begin()
+    outbox.fail_next(500)
+    application.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('new', 'a', '{}')")
+    assert outbox.delivered("new").attempt == 2
+
+
+def test_an_unrouted_job_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.execute("UPDATE outbox.destination SET topics = '{other}'")
+    application.execute(INSERT)
+    outbox.timeout_s = 0.1
+    with pytest.raises(pytest.fail.Exception, match=r"is unrouted: no topic in outbox_destinations matches$"):
+        outbox.nothing_waits()
+
+
+def test_a_transaction_that_locks_the_table_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+    outbox.timeout_s = 0.1
+    with application.transaction(force_rollback=True):
+        application.execute("TRUNCATE outbox.job")
+        with pytest.raises(pytest.fail.Exception, match="an open transaction locks the outbox"):
+            outbox.delivered("order.paid")
+
+
+def test_a_job_that_was_rolled_back_is_explained(outbox: "Outbox", outbox_dsn: str) -> None:
+    with psycopg.connect(outbox_dsn) as connection:
+        connection.execute(INSERT)
+        connection.rollback()
+    outbox.timeout_s = 0.1
+    with pytest.raises(pytest.fail.Exception, match="no job was committed: does the test"):
+        outbox.delivered("order.paid")
+    outbox.nothing_waits()
+
+
+def test_a_job_that_waits_is_named_and_leaves_nothing_behind(outbox: "Outbox", outbox_dsn: str) -> None:
+    outbox.timeout_s = 10.0
+    outbox.fail_next(422, times=2)
+    with psycopg.connect(outbox_dsn, autocommit=True) as connection:
+        connection.execute(INSERT)
+        while connection.execute("SELECT status FROM outbox.job ORDER BY id DESC LIMIT 1").fetchone() != ("dead",):
+            pass
+        outbox.timeout_s = 0.1
+        with pytest.raises(pytest.fail.Exception, match=r"\(order.paid\) for test is dead: 422 Unprocessable"):
+            outbox.nothing_waits()
+        outbox.end()
+        assert connection.execute("SELECT FROM outbox.job WHERE status = 'dead'").fetchall() == []

@@ -1,0 +1,112 @@
+"""Connection strings that libpq would misread are refused, and no part of them is shown."""
+
+from pathlib import Path
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.config import load
+from relay.errors import ConfigError
+from tests.unit.config.conftest import Load, Refused
+
+READABLE = [
+    "postgresql:///app",
+    "postgresql://relay:p%40ss%2F3@db.example:5432/app",
+    "postgres://relay@db-1.example,db_2.example:6432/app?target_session_attrs=read-write",
+    "postgresql://relay@db-1.example:1,db-2.example:2/app",
+    "postgresql://relay:a:b#c@[2001:db8::1]:5432/app",
+    "postgresql://relay@[fe80::1%25eth0]/app",
+    "postgresql:///app?host=/var/run/postgresql&user=relay@realm",
+    "postgresql://relay@%2Fvar%2Frun/app",
+    "host=/var/run/postgresql dbname=app",
+    "host=@abstract dbname=app",
+    "host=db.example hostaddr=10.0.0.1,::1 port=5432,5433\nuser = relay password = 'p\\'a ss'",
+    "host=db.example password=p@ss/3?#%",
+    "service=outbox",
+    "",
+]
+UNREADABLE = [
+    "postgresql://relay:hunter2@ss/3@h/app",
+    "postgresql://relay:hunter2@ss@h/app",
+    "postgresql://relay:hunter2/ss@h/app",
+    "postgresql://relay:12/hunter2@h/app",
+    "postgresql://relay:12?host=hunter2/3@h/app",
+    "postgresql://relay:hunter2@s?x=y@h/app",
+    "postgresql://relay:hunter2@s/3@h:5432",
+    "postgresql://relay:hunter2@[s@h/app",
+    "postgresql://relay:hunter2%zz@h/app",
+    "postgresql://relay:hunter2/app",
+    "postgresql://relay:70000/app",
+    "postgresql://relay@h:0/app",
+    "postgresql://relay:x@hunter2,%2C!/app",
+    "postgresql://relay:x@hun%20ter2/app",
+    "postgres//relay:hunter2@h/app",
+    "Postgresql://relay:hunter2@h/app",
+    " postgresql://relay:hunter2@h/app",
+    "mysql://relay:hunter2@h/app",
+    "host=h password=hunter2 ss",
+    "host=h password=x hunter2=ss",
+    "host=h password='hunter2",
+    "host=h hostaddr=hunter2",
+    "host=h dbname=postgresql://relay:hunter2@h/app",
+    "hunter2",
+]
+
+
+def configured(text: str, tmp_path: Path, how: str) -> tuple[str, dict[str, str]]:
+    """Return a configuration with the DSN `text`, given in one of four ways, and its environment."""
+    match how:
+        case "variable":
+            return "", {"RELAY_DATABASE_DSN": text}
+        case "env":
+            return "database: {listen_dsn: {env: L}}", {"L": text}
+        case "file":
+            (tmp_path / "dsn").write_text(text)
+            return f"database: {{listen_dsn: {{file: {tmp_path}/dsn}}}}", {}
+    return f"database: {{listen_dsn: '{text.replace(chr(39), chr(39) * 2)}'}}", {}
+
+
+@pytest.mark.parametrize("how", ["variable", "env", "file", "text"])
+@pytest.mark.parametrize("dsn", UNREADABLE)
+def test_a_dsn_that_libpq_would_misread_is_refused_and_not_shown(
+    loaded: Load, tmp_path: Path, dsn: str, how: str
+) -> None:
+    text, environ = configured(dsn, tmp_path, how)
+    with pytest.raises(ConfigError) as caught:
+        loaded(text, **environ)
+    [line] = str(caught.value).splitlines()
+    where, key = ("RELAY_DATABASE_DSN", "dsn") if how == "variable" else (f"{tmp_path}/relay.yaml:1", "listen_dsn")
+    assert line.startswith(f"{where}: database.{key}: not a connection string such as postgresql://USER")
+    assert "PGPASSWORD" in line
+    assert not any(piece in line for piece in ("hunter2", "ss/3", "'ss'", "70000"))
+
+
+@pytest.mark.parametrize("dsn", READABLE)
+def test_a_dsn_that_libpq_reads_correctly_is_accepted(loaded: Load, dsn: str) -> None:
+    assert loaded("database: {listen_dsn: {env: L}}", L=dsn or " ").database.listen_dsn is not None
+
+
+@pytest.mark.parametrize("key", ["sslpassword", "oauth_client_secret", "pass%77ord"])
+def test_a_secret_parameter_of_libpq_is_refused_in_the_file(refused: Refused, key: str) -> None:
+    [line] = refused(f"database: {{listen_dsn: 'postgresql://relay@h/app?{key}=hunter2'}}")
+    assert line.startswith("relay.yaml:1: database.listen_dsn: contains a password; give it by reference")
+
+
+PASSWORDS = st.text("ab1@/?#%:,[]&=+'\\. ", min_size=1, max_size=12)
+
+
+@pytest.mark.parametrize(
+    "form", ["postgresql://relay:{}@h.example:5432/app", "host=h.example port=5432 password={} dbname=app"]
+)
+@given(PASSWORDS)
+@example("pa@ss/3")
+def test_no_part_of_a_password_is_read_as_a_host(form: str, password: str) -> None:
+    dsn = form.format(password)
+    try:
+        load(Path("/dev/null"), {"RELAY_DATABASE_DSN": dsn})
+    except ConfigError:
+        return
+    read = conninfo_to_dict(dsn)
+    assert (read["host"], read["port"]) == ("h.example", "5432")

@@ -1,0 +1,59 @@
+"""A destination can subscribe to every topic that a job can have."""
+
+import re
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from relay.config.value_types import POSSIBLE_TOPIC
+from tests.conftest import Connection
+from tests.unit.config.conftest import Load, Refused
+
+EXPECTED = "expected a topic (1 to 255 of A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _), prefix.* or *"
+CHARACTERS = "azAZ09_.:/-* ,@é\n"
+
+
+@pytest.mark.parametrize("topic", ["*", "order.paid", "order.*", "order.paid.*", "Order/1:a-b_", "a" * 255, "a.", "_"])
+def test_a_topic_is_exact_a_prefix_or_a_star(loaded: Load, topic: str) -> None:
+    settings = loaded(f"destinations: {{a: {{url: 'https://a.example', signed: false, topics: ['{topic}']}}}}")
+    assert settings.resolved_destinations()[0].topics == (topic,)
+
+
+@pytest.mark.parametrize("topic", ["order paid", "order*", "*.paid", "a.*.b", ".*", "", "a" * 256])
+def test_a_malformed_topic_is_refused(refused: Refused, topic: str) -> None:
+    [line] = refused(f"destinations: {{a: {{url: 'https://a.example', signed: false, topics: ['{topic}']}}}}")
+    assert line.startswith("relay.yaml:1: destinations.a.topics[0]: ")
+    assert line.endswith(EXPECTED)
+
+
+_topics = st.one_of(
+    st.text(CHARACTERS, max_size=6),
+    st.sampled_from([f"{'a' * length}{end}" for length in (252, 253, 254, 255, 256) for end in ("", ".*", ".", "*")]),
+    st.sampled_from([f"a{chr(code)}b" for code in range(1, 0x250)] + [chr(code) for code in range(1, 0x250)]),
+)
+
+
+async def test_the_rule_for_topics_matches_the_tables(connection: Connection) -> None:
+    drawn: set[str] = {"*", ".*", "a.*", "a*", ""}
+
+    @given(_topics)
+    def draw(topic: str) -> None:
+        drawn.add(topic)
+
+    draw()
+    cursor = await connection.execute(
+        """
+        WITH rule AS (
+            SELECT substring(pg_get_triggerdef(oid) FROM '~ ''([^'']+)''') AS pattern,
+                   substring(pg_get_triggerdef(oid) FROM '> ([0-9]+)')::integer AS longest
+              FROM pg_trigger WHERE tgrelid = 'outbox.job'::regclass AND tgname = 'job_topic_is_dotted_words')
+        SELECT t, t = '*' OR (topic ~ pattern AND octet_length(topic) <= longest)
+          FROM rule, unnest(%s::text[]) AS t, regexp_replace(t, '[.][*]$', '.') AS topic
+        """,
+        [sorted(drawn)],
+    )
+    table: dict[str, Any] = dict(await cursor.fetchall())
+    assert len(table) > 50
+    assert {topic: bool(re.fullmatch(POSSIBLE_TOPIC, topic)) for topic in table} == table

@@ -1,0 +1,92 @@
+"""The sender can send to every URL that the configuration accepts; errors say what to write instead."""
+
+import httpx
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from relay.errors import ConfigError
+from relay.http import dial
+from relay.rules.egress import host_fault
+from tests.unit.config.conftest import Load, Refused
+
+NO_URL = "not a URL (invalid port or host, or contains a space, backslash or control character)"
+NO_PROXY = (
+    "not a proxy URL: expected http://HOST:PORT; percent-encode characters of a password that are not letters or digits"
+)
+
+
+def with_url(url: str) -> str:
+    """Return a configuration with one destination that has this URL."""
+    return f"destinations: {{a: {{signed: false, insecure_http: true, url: {url!a}}}}}".replace("'", '"')
+
+
+@pytest.mark.parametrize(
+    ("url", "sentence"),
+    [
+        ("https://i❤.ws/hook", "i❤.ws is not a valid host name; write xn--i-7iq.ws"),
+        ("https://exam\u00adple.com/", "exam\\xadple.com is not a valid host name; write example.com"),
+        ("https://\u200dé.example/", "\\u200dé.example is not a valid host name; write xn--9ca.example"),
+        ("https://\u00ad.ws/", "\\xad.ws is not a valid host name"),
+        (f"https://{'é' * 63}.example/", f"{'é' * 63}.example is not a valid host name"),
+        (f"https://{'a.' * 127}example/", "the host has 261 characters; the maximum is 253"),
+        ("https://a.example/" + "x" * 65_519, "has 65537 characters; the maximum is 65536"),
+        ("https://a.example:0/", NO_URL),
+        ("https://a.example:-1/", NO_URL),
+        ("https://a.example:4_43/", NO_URL),
+        ("https:a.example/x", "has no host: write https://HOST/PATH"),
+    ],
+    ids=lambda value: value[:24],
+)
+def test_a_url_that_cannot_be_sent_to_is_refused_with_advice(refused: Refused, url: str, sentence: str) -> None:
+    assert refused(with_url(url)) == [f"relay.yaml:1: destinations.a.url: {sentence}"]
+
+
+@pytest.mark.parametrize(
+    "url", ["https://bücher.example/", "https://faß.example", "https://xn--i-7iq.ws/", "HTTPS://A.example:443/?q=%zz"]
+)
+def test_a_url_that_the_sender_can_parse_is_accepted(loaded: Load, url: str) -> None:
+    assert loaded(with_url(url)).destinations["a"].url == url
+
+
+_hosts = st.one_of(
+    st.text(st.characters(codec="utf-8"), min_size=1, max_size=12),
+    st.text("abé❤\u00ad\u200dßİ.-_xn1%:[]@", min_size=1, max_size=12),
+    st.from_regex(r"[a-z0-9❤é-]{1,70}\.(ws|example)", fullmatch=True),
+)
+
+
+_schemes, _ports = st.sampled_from(["http", "https", "HTTPS"]), st.sampled_from(["", ":", ":1", ":443", ":65536"])
+_paths = st.text("/ab?=%.&+~*'@:;,[]", max_size=9)
+
+
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@given(st.builds("{}://{}{}{}".format, _schemes, _hosts, _ports, _paths))
+@example("https://i❤.ws/hook")
+@example("https://[::ffff:10.0.0.1]:1/")
+def test_the_sender_can_parse_every_accepted_url(loaded: Load, url: str) -> None:
+    try:
+        [destination] = loaded(with_url(url.replace("'", "%27"))).resolved_destinations()
+    except ConfigError:
+        return
+    read = httpx.URL(destination.url)
+    assert (host_fault(dial.host(read)), read.scheme in dial._PORTS) == (None, True)
+    assert dial.authority(read).isascii()
+    assert read.raw_path.startswith(b"/")
+
+
+@pytest.mark.parametrize(
+    "proxy",
+    [
+        "http://u:hunter2@ss/3@proxy:3128",
+        "http://u:12/hunter2@proxy:3128",
+        "http://u:hunter2?ss@proxy:3128",
+        "http://u:hunter2#ss@proxy:3128",
+        "http://hunter2❤:3128",
+        "http://proxy:0",
+        "ftp://hunter2",
+    ],
+)
+def test_a_proxy_password_must_be_percent_encoded(refused: Refused, proxy: str) -> None:
+    [line] = refused("destinations: {a: {url: 'https://a.example', signed: false, proxy: {env: P}}}", P=proxy)
+    assert line == f"relay.yaml:1: destinations.a.proxy: {NO_PROXY}"

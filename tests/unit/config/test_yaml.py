@@ -1,0 +1,145 @@
+"""Tags, directives, anchors and numbers in YAML are read, or refused with their line but without the value."""
+
+import pytest
+
+from tests.unit.config.conftest import Load, Refused
+
+DIRECTIVE = "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line"
+TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
+COLLECTION = "unsupported tag (!…); remove it"
+NO_ANCHOR = 'alias (*…) without an anchor (&…); put text that begins with * in quotes, as in "*"'
+BEGINS = ' put text that begins with %s in quotes, as in "%s"'
+START = "not YAML: while scanning for the next token, found character that cannot start any token"
+LEVEL = "log:\n  level: "
+
+
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        *((f"# a\n%{words}\n---\nlog: {{}}", f"2: {DIRECTIVE}") for words in ("YAML 1.3", "YAML 1.0", "YAML")),
+        ("%YAML 1." + "9" * 5_000 + "\n---\nlog: {}", f"1: {DIRECTIVE}"),
+        *(
+            (f"{LEVEL}{value}", f"2: log.level: {TAG}")
+            for value in (
+                "!!bool hunter2",
+                '!!int ""',
+                "!!int 4.5",
+                "!!float true",
+                "!hunter2",
+                "!<hunter2> x",
+                "!!x y",
+            )
+        ),
+        *((f"{LEVEL}{value}", f"2: log.level: {COLLECTION}") for value in ("!x {hunter2: }", "!!omap [hunter2]")),
+        (
+            f"{LEVEL}!hunter2!a b",
+            "2: not YAML: while parsing a node, found undefined tag handle;" + BEGINS % ("!", "!"),
+        ),
+        (f"{LEVEL}*hunter2", f"2: {NO_ANCHOR}"),
+        (
+            "log:\n  {level: hunter2,hunter2}",
+            "2: key without a colon; put text that contains a comma in quotes",
+        ),
+        (
+            f'{LEVEL}"hunter2\\U00110000"',
+            (
+                "2: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
+                " write the character itself"
+            ),
+        ),
+        (
+            f'{LEVEL}"hunter2\\q"',
+            "2: not YAML: while parsing a quoted scalar, found unknown escape character",
+        ),
+        (
+            f"{LEVEL}@hunter2",
+            f"2: {START}; put text that begins with @ in quotes",
+        ),
+        (
+            "log:\n\tlevel: hunter2",
+            f"2: {START}; indent with spaces, not tabs",
+        ),
+        *(
+            (f"database:\n  pool_size: {number}", f"2: database.pool_size: number with {len(number)} characters; {{}}")
+            for number in ("9" * 5_000, "0x" + "f" * 5_000, "0." + "3" * 5_000, "-" + "9" * 64)
+        ),
+    ],
+    ids=lambda value: str(value)[:24],
+)
+def test_a_yaml_error_is_one_sentence_without_the_value(
+    refused: Refused, recwarn: pytest.WarningsRecorder, text: str, line: str
+) -> None:
+    assert refused(text) == ["relay.yaml:" + line.format("quote it if it is text")]
+    assert not recwarn.list
+
+
+@pytest.mark.parametrize("value", ["*", "[*]", "*.paid", "*order", "[a, *]"])
+def test_an_unquoted_star_is_refused_with_advice(refused: Refused, value: str) -> None:
+    [line] = refused(f"destinations:\n  a:\n    topics: {value}")
+    assert line.startswith("relay.yaml:3: ")
+    assert line.endswith('put text that begins with * in quotes, as in "*"')
+
+
+@pytest.mark.parametrize(
+    ("topics", "line"),
+    [
+        ("[null]", "topics[0]: is empty; write text, in quotes if the text is null, or remove it"),
+        ("[~]", "topics[0]: is empty; write text, in quotes if the text is null, or remove it"),
+        ("[true]", "topics[0]: true: must be a valid string; quote it"),
+        ("[12]", "topics[0]: 12: must be a valid string; quote it"),
+        ("2024-01-01", "topics: is text; must be a list; write [2024-01-01]"),
+        ("order.*", "topics: is text; must be a list; write [order.*]"),
+    ],
+)
+def test_topics_must_be_a_list_of_text(refused: Refused, topics: str, line: str) -> None:
+    text = f"destinations:\n  a:\n    url: https://a.example\n    signed: false\n    topics: {topics}"
+    assert refused(text) == [f"relay.yaml:5: destinations.a.{line}"]
+
+
+def test_a_date_is_text(loaded: Load) -> None:
+    text = (
+        "destinations: {a: {url: 'https://a.example', signed: false, topics: [2024-01-01], headers: {X: 2024-01-01}}}"
+    )
+    [destination] = loaded(text).resolved_destinations()
+    assert (destination.topics, destination.headers) == (("2024-01-01",), (("X", "2024-01-01"),))
+
+
+def test_a_matching_tag_is_accepted(loaded: Load) -> None:
+    settings = loaded("database: !!map {pool_size: !!int 0o11}\nreplica: {poll_s: !!float 2, name: !!str 12}")
+    assert (settings.database.pool_size, settings.replica.poll_s, settings.replica.name) == (9, 2, "12")
+
+
+def test_a_yaml_1_2_directive_is_accepted(loaded: Load) -> None:
+    assert loaded("# ours\n%YAML 1.2 # indeed\n---\nlog: {level: debug}").log.level == "debug"
+
+
+def test_deeply_nested_merges_are_refused(refused: Refused) -> None:
+    text = "a0: &a0 {x: 1}\n" + "".join(f"a{n}: &a{n} {{<<: *a{n - 1}}}\n" for n in range(1, 900))
+    [line] = refused(text)
+    assert line.startswith("relay.yaml:")
+    assert "aliases (*…) expand to more than 20 levels or 200000 values" in line
+
+
+def test_a_mappings_own_keys_override_merged_ones(refused: Refused) -> None:
+    text = """\
+        defaults: {signed: false}
+        destinations:
+          a: &a {url: 'https://a.example', deadline_s: 3}
+          b:
+            deadline_s: -1
+            <<: *a
+        """
+    assert refused(text) == ["relay.yaml:5: destinations.b.deadline_s: -1: must be greater than 0"]
+
+
+def test_deeply_nested_json_in_a_variable_is_refused(refused: Refused) -> None:
+    [line] = refused("", RELAY_DEFAULTS_RETRY="[" * 100_000 + "]" * 100_000)
+    assert line == "RELAY_DEFAULTS_RETRY: defaults.retry: is text; must be a mapping"
+    [line] = refused("", RELAY_DEFAULTS_HEADERS='{"a":' * 900 + "1" + "}" * 900)
+    assert line == "RELAY_DEFAULTS_HEADERS: defaults.headers: is text; must be a mapping"
+
+
+def test_a_huge_number_in_a_variable_is_refused(refused: Refused) -> None:
+    [line] = refused("", RELAY_DATABASE_POOL_SIZE="9" * 5_000)
+    assert line.startswith("RELAY_DATABASE_POOL_SIZE: database.pool_size: ")
+    assert len(line) < 200

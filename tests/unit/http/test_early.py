@@ -1,0 +1,100 @@
+"""Receivers that respond before they have read the request, and then reset the connection: the response counts."""
+
+import contextlib
+import socket
+import ssl
+import struct
+import threading
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from relay.http.sender import Sender
+from relay.model.delivery import Answer
+from relay.model.destination import Destination, Tls
+from tests.unit.http.receiver import HEADERS, OK
+from tests.unit.http.test_tls import Authority
+
+TIMES = 50  # without the fix, half of the responses were lost, and nearly all of them with TLS
+LONG = bytes(2**20)
+
+
+@pytest.fixture
+def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    return Authority(tmp_path_factory.mktemp("authority"))
+
+
+@contextlib.contextmanager
+def serving(converse: Callable[[socket.socket], None], secure: ssl.SSLContext | None = None) -> Iterator[int]:
+    """The port of a server in a thread. It passes one connection after the other to `converse`, and then closes it."""
+
+    def serve() -> None:
+        while True:
+            try:
+                accepted, _ = listener.accept()
+            except OSError:
+                return
+            with contextlib.suppress(OSError):
+                # Otherwise the kernel delays the response until an acknowledgement arrives, which never does.
+                accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                with secure.wrap_socket(accepted, server_side=True) if secure else accepted as connection:
+                    converse(connection)
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    thread = threading.Thread(target=serve)
+    thread.start()
+    try:
+        yield listener.getsockname()[1]
+    finally:
+        listener.shutdown(socket.SHUT_RDWR)
+        listener.close()
+        thread.join(10)
+
+
+def head(connection: socket.socket) -> None:
+    """Reads the headers, and the part of the body that arrives with them."""
+    read = b""
+    while b"\r\n\r\n" not in read:
+        read += connection.recv(4096)
+
+
+def refuse(connection: socket.socket) -> None:
+    head(connection)
+    connection.sendall(b"HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n")
+
+
+@pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
+async def test_a_response_followed_by_a_reset_counts(sender: Sender, authority: Authority, *, secured: bool) -> None:
+    with serving(refuse, authority.server("localhost") if secured else None) as port:
+        url = f"http{'s' if secured else ''}://localhost:{port}/"
+        destination = Destination("early", url, tls=Tls(ca_file=authority.file) if secured else Tls())
+        results = [await sender.send(destination, HEADERS, LONG) for _ in range(TIMES)]
+    assert [result for result in results if not (isinstance(result, Answer) and result.status == 413)] == []
+
+
+@pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
+async def test_data_received_before_a_request_is_not_its_response(
+    sender: Sender, authority: Authority, *, secured: bool
+) -> None:
+    """The test blocks the event loop until the second response is there: the loop must write before it reads it."""
+    answered, second = threading.Event(), threading.Event()
+
+    def respond_twice(connection: socket.socket) -> None:
+        head(connection)
+        connection.sendall(OK)
+        if not second.is_set():
+            answered.wait(10)
+            connection.sendall(b"HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n")
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            connection.close()
+            second.set()
+
+    with serving(respond_twice, authority.server("localhost") if secured else None) as port:
+        url = f"http{'s' if secured else ''}://localhost:{port}/"
+        destination = Destination("idle", url, tls=Tls(ca_file=authority.file) if secured else Tls())
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        answered.set()
+        assert second.wait(10)
+        result = await sender.send(destination, HEADERS, b"{}")
+    assert isinstance(result, Answer)
+    assert result.status == 200

@@ -1,0 +1,166 @@
+"""Where a response ends, and whether its connection can be reused (RFC 9112, sections 6 and 9)."""
+
+import pytest
+
+from relay.http.sender import Sender
+from relay.model.delivery import Answer, ErrorClass, Fault
+from tests.unit.http.receiver import HEADERS, OK, Connection, Handler, receiving
+
+
+def repeating(answer: bytes) -> Handler:
+    """A handler that gives the same response to every request of a connection."""
+
+    async def handler(connection: Connection) -> None:
+        while True:
+            await connection.request()
+            await connection.write(answer)
+
+    return handler
+
+
+async def connections(sender: Sender, answer: bytes) -> tuple[list[tuple[int, bytes]], int]:
+    """Sends three requests; returns status and body of each response, and the number of connections."""
+    async with receiving(repeating(answer)) as receiver:
+        results = [await sender.send(receiver.destination(), HEADERS, b"{}") for _ in range(3)]
+    assert all(isinstance(result, Answer) for result in results), results
+    return [(result.status, result.body) for result in results if isinstance(result, Answer)], len(receiver.connections)
+
+
+_OK = b"HTTP/1.1 200 OK\r\n"
+_LENGTH = b"Content-Length: 2\r\n\r\nok"
+_CHUNKS = b"Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n"
+
+KEPT = {
+    "length": _OK + _LENGTH,
+    "chunks": _OK + b"Transfer-Encoding: chunked\r\n\r\n1\r\no\r\n1\r\nk\r\n0\r\n\r\n",
+    "chunk extensions": _OK + b"Transfer-Encoding: chunked\r\n\r\n2;a=b\r\nok\r\n0\r\n\r\n",
+    "blanks after the size": _OK + b"Transfer-Encoding: chunked\r\n\r\n2  \r\nok\r\n0\r\n\r\n",
+    "trailers": _OK + _CHUNKS + b"X: y\r\n\r\n",
+    "a length in the trailers": _OK + _CHUNKS + b"Content-Length: 5\r\n\r\n",
+    "bare LF": b"HTTP/1.1 200 OK\nContent-Length: 2\n\nok",
+    "folded header": _OK + b"X: a\r\n b\r\n" + _LENGTH,
+    "NUL in a header": _OK + b"X: a\0b\r\n" + _LENGTH,
+    "no reason": b"HTTP/1.1 200\r\n" + _LENGTH,
+    "1.0 that is kept": b"HTTP/1.0 200 OK\r\nConnection: keep-alive\r\n" + _LENGTH,
+    "an upgrade only offered": _OK + b"Connection: upgrade\r\nUpgrade: h2c\r\n" + _LENGTH,
+    "interim first": b"HTTP/1.1 102 X\r\n\r\n" + _OK + _LENGTH,
+    "interim that says close": b"HTTP/1.1 100 X\r\nConnection: close\r\n\r\n" + _OK + _LENGTH,
+    "interim that says chunked": b"HTTP/1.1 100 X\r\nTransfer-Encoding: chunked\r\n\r\n" + _OK + _LENGTH,
+}
+
+
+@pytest.mark.parametrize("answer", KEPT.values(), ids=KEPT.keys())
+async def test_a_response_with_a_clear_end_keeps_the_connection(sender: Sender, answer: bytes) -> None:
+    assert await connections(sender, answer) == ([(200, b"ok")] * 3, 1)
+
+
+@pytest.mark.parametrize(
+    ("status", "length"),
+    [
+        (204, b""), (204, b"Content-Length: 0\r\n"),
+        (304, b""), (304, b"Content-Length: 0\r\n"), (304, b"Content-Length: 5\r\n"),
+    ],
+)  # fmt: skip
+async def test_a_status_without_a_body_keeps_the_connection(sender: Sender, status: int, length: bytes) -> None:
+    assert await connections(sender, b"HTTP/1.1 %d X\r\n%s\r\n" % (status, length)) == ([(status, b"")] * 3, 1)
+
+
+async def test_a_204_that_announces_a_body_closes_the_connection(sender: Sender) -> None:
+    # RFC 9110, section 8.6 forbids the body, and if it came, it would be read as the next response.
+    assert await connections(sender, b"HTTP/1.1 204 X\r\nContent-Length: 5\r\n\r\n") == ([(204, b"")] * 3, 3)
+
+
+async def test_a_304_that_announces_chunks_closes_the_connection(sender: Sender) -> None:
+    assert await connections(sender, b"HTTP/1.1 304 X\r\nTransfer-Encoding: chunked\r\n\r\n") == ([(304, b"")] * 3, 3)
+
+
+ENDING = {
+    # RFC 9112, section 6.3: chunks override the length, but a receiver that sends both is not reliable.
+    "length and chunks": _OK + b"Content-Length: 5\r\n" + _CHUNKS + b"\r\n",
+    "chunks and length": _OK + b"Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+    "chunks in 1.0": b"HTTP/1.0 200 OK\r\nConnection: keep-alive\r\n" + _CHUNKS + b"\r\n",
+    "close": b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
+    "1.0": b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok",
+}
+
+
+@pytest.mark.parametrize("answer", ENDING.values(), ids=ENDING.keys())
+async def test_a_response_with_doubtful_framing_closes_the_connection(sender: Sender, answer: bytes) -> None:
+    assert await connections(sender, answer) == ([(200, b"ok")] * 3, 3)
+
+
+@pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.0 200 OK\r\n\r\n"])
+async def test_a_response_without_a_length_ends_with_the_connection(sender: Sender, head: bytes) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.write(head + b"fine")
+
+    async with receiving(handler) as receiver:
+        for _ in range(2):
+            result = await sender.send(receiver.destination(), HEADERS, b"{}")
+            assert isinstance(result, Answer)
+            assert result.body == b"fine"
+    assert len(receiver.connections) == 2
+
+
+async def test_a_trailer_is_not_a_header(sender: Sender) -> None:
+    answer = b"HTTP/1.1 429 X\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nRetry-After: 9\r\n\r\n"
+    async with receiving(repeating(answer)) as receiver:
+        result = await sender.send(receiver.destination(), HEADERS, b"{}")
+    assert isinstance(result, Answer)
+    assert "retry-after" not in result.headers
+
+
+def endless(start: bytes, again: bytes) -> Handler:
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        await connection.write(start)
+        while not connection.writer.transport.is_closing():
+            await connection.write(again)
+
+    return handler
+
+
+@pytest.mark.parametrize("again", [b"X: y\r\n", b"x" * 6], ids=["trailers", "one trailer"])
+async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: bytes) -> None:
+    start = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX: "
+    async with receiving(endless(start, again * 100)) as receiver:
+        result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
+    assert isinstance(result, Answer)
+    assert (result.status, result.body) == (200, b"ok")
+
+
+@pytest.mark.parametrize(
+    ("start", "again"),
+    [
+        (b"", b"HTTP/1.1 103 X\r\nLink: a\r\n\r\n"),
+        (b"HTTP/1.1 200 OK\r\n", b"X: y\r\n"),
+        (b"HTTP/1.1 200 OK\r\nX: ", b"y"),
+    ],
+    ids=["interim responses", "headers", "one header"],
+)
+async def test_endless_headers_are_a_protocol_fault(sender: Sender, start: bytes, again: bytes) -> None:
+    async with receiving(endless(start, again * 100)) as receiver:
+        result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
+    assert isinstance(result, Fault)
+    assert result.error_class is ErrorClass.PROTOCOL
+
+
+async def test_a_complete_body_over_the_limit_keeps_the_connection(sender: Sender) -> None:
+    page = b"x" * 6000
+    async with receiving(repeating(b"HTTP/1.1 500 X\r\nContent-Length: 6000\r\n\r\n" + page)) as receiver:
+        for _ in range(3):
+            result = await sender.send(receiver.destination(), HEADERS, b"{}")
+            assert isinstance(result, Answer)
+            assert result.body == page[:4096]
+        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
+    assert len(receiver.connections) == 1
+
+
+async def test_data_after_the_response_closes_the_connection(sender: Sender) -> None:
+    async with receiving(repeating(OK + OK[:10])) as receiver:
+        for _ in range(3):
+            result = await sender.send(receiver.destination(), HEADERS, b"{}")
+            assert isinstance(result, Answer)
+            assert (result.status, result.body) == (200, b"ok")
+    assert len(receiver.connections) == 3

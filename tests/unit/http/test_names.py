@@ -1,0 +1,208 @@
+"""Look-ups are shared and do not delay each other, and a connection uses an address that responds."""
+
+import asyncio
+import gc
+import socket
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from relay.http import dial, resolver
+from relay.http.sender import Sender
+from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.destination import Destination
+from tests.system.receivers.hosts import one_port, port_of, serving
+from tests.unit.http.receiver import HEADERS, Connection, Handler, Receiver, keep_answering, receiving
+
+
+class Names:
+    """Replaces the operating system's resolver for `*.test`; `hangs.*.test` hangs until `released` is set."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.asked: list[str] = []
+        self.answers: dict[str, list[str]] = {}
+        self.released = threading.Event()
+        self._original = socket.getaddrinfo
+        monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
+
+    def _resolve(self, host: Any, *arguments: Any, **options: Any) -> Any:
+        name = host.decode() if isinstance(host, bytes) else str(host)
+        if not name.endswith(".test"):
+            return self._original(host, *arguments, **options)
+        self.asked.append(name)
+        if name.startswith("hangs."):
+            self.released.wait(30)
+        addresses = self.answers.get(name, ["127.0.0.1"])
+        if not addresses:
+            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+        return [entry for each in addresses for entry in self._original(each, *arguments, **options)]
+
+
+@pytest.fixture
+def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[Names]:
+    """The resolver of the test."""
+    built = Names(monkeypatch)
+    yield built
+    built.released.set()
+
+
+async def send(sender: Sender, receiver: Receiver, host: str, **settings: object) -> Result:
+    destination = receiver.destination(url=f"http://{host}:{receiver.port}/", **settings)
+    return await sender.send(destination, HEADERS, b"{}")
+
+
+async def test_concurrent_connections_share_one_look_up(sender: Sender, names: Names) -> None:
+    async with receiving(keep_answering) as receiver:
+        results = await asyncio.gather(*(send(sender, receiver, "shared.test") for _ in range(20)))
+    assert all(isinstance(result, Answer) for result in results)
+    assert names.asked == ["shared.test"]
+
+
+async def test_a_failed_look_up_is_not_reused(sender: Sender, names: Names) -> None:
+    names.answers["recovering.test"] = []
+    async with receiving(keep_answering) as receiver:
+        results = await asyncio.gather(*(send(sender, receiver, "recovering.test") for _ in range(5)))
+        for result in results:
+            assert result == Fault(
+                ErrorClass.DNS, "recovering.test does not resolve: Temporary failure in name resolution"
+            )
+        names.answers["recovering.test"] = ["127.0.0.1"]
+        assert isinstance(await send(sender, receiver, "recovering.test"), Answer)
+    assert names.asked == ["recovering.test"] * 2
+
+
+async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender, names: Names) -> None:
+    async with receiving(keep_answering) as receiver:
+        hanging = [
+            asyncio.create_task(send(sender, receiver, f"hangs.{n}.test", deadline_s=60.0, connect_timeout_s=60.0))
+            for n in range(100)
+        ]
+        while len(names.asked) < 100:
+            await asyncio.sleep(0)
+        assert isinstance(await send(sender, receiver, "good.test"), Answer)
+        looking = [thread for thread in threading.enumerate() if thread.name.startswith("dns hangs.")]
+        assert len(looking) == 100
+        assert all(thread.daemon for thread in looking)
+        names.released.set()
+        assert all(isinstance(result, Answer) for result in await asyncio.gather(*hanging))
+
+
+async def test_a_hanging_look_up_ends_at_the_connect_timeout(sender: Sender, names: Names) -> None:
+    async with receiving(keep_answering) as receiver:
+        result = await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
+    assert result == Fault(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
+    assert names.asked == ["hangs.0.test"]
+
+
+async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
+    sender: Sender, names: Names, caplog: pytest.LogCaptureFixture
+) -> None:
+    names.answers["hangs.0.test"] = []
+    async with receiving(keep_answering) as receiver:
+        await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
+        names.released.set()
+        while any(thread.name == "dns hangs.0.test" for thread in threading.enumerate()):
+            await asyncio.sleep(0)
+        await asyncio.sleep(0)
+    gc.collect()
+    assert [record.message for record in caplog.records if record.name == "asyncio"] == []
+
+
+async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, names: Names) -> None:
+    async with receiving(keep_answering) as receiver:
+        result = await send(sender, receiver, "hangs.0.test", deadline_s=0.1)
+    assert result == Fault(ErrorClass.DEADLINE, "timed out after 0.1 s while connecting")
+    assert names.asked == ["hangs.0.test"]
+
+
+@pytest.mark.parametrize("answer", [["127.0.0.3", "127.0.0.1"], ["127.0.0.1", "127.0.0.3"], ["::1", "127.0.0.1"]])
+async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: Names, answer: list[str]) -> None:
+    names.answers["two.test"] = answer
+    async with receiving(keep_answering) as receiver:
+        assert isinstance(await send(sender, receiver, "two.test"), Answer)
+    assert len(receiver.connections) == 1
+
+
+async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, names: Names) -> None:
+    names.answers["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
+    async with receiving(keep_answering) as receiver:
+        result = await send(sender, receiver, "dead.test")
+    assert result == Fault(ErrorClass.CONNECT, f"cannot connect to dead.test:{receiver.port}: Connection refused")
+
+
+async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sender, names: Names) -> None:
+    async with receiving(keep_answering) as receiver:
+        silent = [socket.create_server((f"127.0.0.{n}", receiver.port), backlog=0) for n in (6, 7, 8)]
+        clients = [socket.create_connection(each.getsockname()) for each in silent]
+        names.answers["slow.test"] = ["127.0.0.6", "127.0.0.7", "127.0.0.8", "127.0.0.1"]
+        assert isinstance(await send(sender, receiver, "slow.test"), Answer)
+        assert len(receiver.connections) == 1
+        for each in (*clients, *silent):
+            each.close()
+
+
+def noting(seen: set[str]) -> Handler:
+    """A handler that responds to every request, and adds the local address to `seen`."""
+
+    async def handler(connection: Connection) -> None:
+        seen.add(connection.writer.get_extra_info("sockname")[0])
+        await keep_answering(connection)
+
+    return handler
+
+
+async def test_a_new_address_of_a_name_is_used_under_steady_load(
+    sender: Sender, names: Names, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(resolver, "FRESH_S", 0.0)
+    seen: set[str] = set()
+    listeners = one_port("127.0.0.1", "127.0.0.2")
+    destination = Destination(
+        "moved", f"http://moved.test:{port_of(listeners[0])}/", deadline_s=5.0, connection_max_age_s=0.05
+    )
+    async with serving(noting(seen), *listeners):
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert seen == {"127.0.0.1"}
+        names.answers["moved.test"] = ["127.0.0.2"]
+        while "127.0.0.2" not in seen:
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+    for listener in listeners:
+        listener.close()
+
+
+async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, names: Names) -> None:
+    seen: set[str] = set()
+    addresses = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
+    names.answers["spread.test"] = addresses
+    listeners = one_port(*addresses)
+    destination = Destination("spread", f"http://spread.test:{port_of(listeners[0])}/", deadline_s=5.0)
+    async with serving(noting(seen), *listeners):
+        # By chance, one of three is never chosen in 60 times once in 10 billion runs.
+        await asyncio.gather(*(sender.send(destination, HEADERS, b"{}") for _ in range(60)))
+    for listener in listeners:
+        listener.close()
+    assert seen == set(addresses)
+
+
+@pytest.mark.parametrize(
+    ("addresses", "families"),
+    [
+        (["2001:db8::1", "2001:db8::2", "2001:db8::3", "192.0.2.1", "192.0.2.2"], [6, 4, 6, 4, 6]),
+        (["192.0.2.1", "2001:db8::1"], [4, 6]),
+    ],
+)
+async def test_ipv6_and_ipv4_alternate_from_the_best_address(
+    monkeypatch: pytest.MonkeyPatch, addresses: list[str], families: list[int]
+) -> None:
+    tried: list[int] = []
+
+    def refuse(family: int, **_options: int) -> None:
+        tried.append({socket.AF_INET6: 6, socket.AF_INET: 4}[socket.AddressFamily(family)])
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(socket, "socket", refuse)
+    with pytest.raises(ConnectionRefusedError):
+        await dial._connect(addresses, 443)
+    assert tried == families
