@@ -13,7 +13,7 @@ repos:
         language: system
         types: [python]
       - id: layers
-        name: layers and migrations
-        entry: make floors migrations
+        name: layers
+        entry: .venv/bin/lint-imports
         language: system
         pass_filenames: false

@@ -1,4 +1,4 @@
-# Every target needs only make and Python >= 3.11, unless its line in `make help` names more.
+# Every target needs only make and Python >= 3.11, unless its line in `make help-all` names more.
 # PYTHON=/path/to/python3 replaces the first one that is found.
 SECONDS ?= 30
 WORKERS ?= 3
@@ -19,12 +19,10 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help venv demo stand psql test package-test image-test chart-test chart-docs retain kept sample tracing transport hanging rate producers receivers catalog surfaces browser screenshots recording pages upgrade rollout fleet replay pooled failover matrix versions bench backlog troubles profile model histories lanes fuzz faults resources soak chaos nightly lint ruff types floors migrations docs wheel site requirements clean
+# Every target with a plain name is a command, and not a file.
+.PHONY: $(shell awk -F : '/^[a-z-]+:/ {print $$1}' Makefile)
 
-help: ## print this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
-
-venv: $(READY) ## prepare .venv with everything that the other targets need
+LIST := awk -F ':.*\#\# ' '/^\#\#\# / {print substr($$0, 5)} /^[a-z-]+:.*\#\# / {printf "  make %-13s %s\n", $$1, $$2}'
 
 define find_python
 	for python in $(PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
@@ -60,141 +58,39 @@ $(SITE): $(DEMO) requirements-site.txt
 	@$(call install,--require-hashes -r requirements-site.txt)
 	@touch $@
 
-demo: $(DEMO) ## run the demo for SECONDS=30; JSON=1 prints a JSON object as the last line
+### Every day
+
+demo: $(DEMO) ## run the demo for SECONDS=30; JSON=1 ends with a line of JSON
 	@$(BIN)/relay demo --seconds $(SECONDS) $(if $(JSON),--json)
 
-stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until Ctrl-C; see docs/getting-started.md
+stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until Ctrl-C
 	@$(BIN)/python -m relay.local.stand
 
 psql: $(DEMO) ## open psql in the database of `make stand`
 	@$(BIN)/python -m relay.local.stand psql
 
-test: $(READY) ## run the core suite; ARGS=tests/unit/rules for a part, RELAY_TEST_POSTGRES=15 for another PostgreSQL
+test: $(READY) ## run the tiers unit, integration and system; ARGS='-m unit' or a path for a part
 	@$(BIN)/pytest -n $(WORKERS) $(ARGS)
 
-package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the oldest and newest
-	@$(BIN)/pytest tests/release/package
+lint: $(READY) ## check style, types, imports, migrations, and that generated files are current
+	@$(BIN)/ruff check .
+	@$(BIN)/ruff format --check .
+	@$(BIN)/mypy
+	@$(BIN)/lint-imports --no-logo
+	@$(BIN)/squawk schema/migrations/*.sql
+	@$(BIN)/python -m tests.generated --check
 
-image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/run)
-	@$(BIN)/pytest tests/release/image
+generate: $(READY) ## write every generated file: references, the catalog, the chart's schema
+	@$(BIN)/python -m tests.generated
 
-chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37
-	@$(BIN)/pytest -q tests/release/chart
+site: $(SITE) ## build site/ from the pages; fails on a broken link
+	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
+	@echo "read it with: $(BIN)/python -m http.server --directory site" >&2
 
-chart-docs: $(READY) ## write the chart's schema, table of values and golden render
-	@$(BIN)/python -m tests.release.chart
-
-retain: $(READY) ## measure what deleting finished rows costs concurrent claims, and bloat over 20 turnovers; QUICK=1 JSON=1
-	@$(BIN)/python -m tests.bench.retain $(if $(QUICK),--quick) $(if $(JSON),--json)
-
-kept: $(READY) ## measure what JOBS=2000000 delivered jobs, with payloads of BYTES=500, cost claims
-	@$(BIN)/python -m tests.bench.kept $(if $(JOBS),--jobs $(JOBS)) $(if $(BYTES),--bytes $(BYTES))
-
-sample: $(READY) ## count the pages that the sampled gauges read with 2 million jobs
-	@$(BIN)/pytest tests/bench/test_sample_pages.py
-
-tracing: $(READY) ## measure deliveries per CPU second with tracing off, at 1 % and at 100 %
-	@$(BIN)/python -m tests.bench.tracing
-
-transport: $(READY) ## compare the CPU time of one POST with aiohttp's client and with ours; JSON=1
-	@$(BIN)/python -m tests.bench.transport $(if $(JSON),--json)
-
-hanging: $(READY) ## measure how a hanging destination affects 19 others; prints JSON as the last line
-	@$(BIN)/python -m tests.bench.hanging
-
-rate: $(READY) ## measure how exactly a rate limit holds over 30 s
-	@$(BIN)/python -m tests.bench.rate
-
-producers: $(READY) ## run the code in docs/produce in every language (Debian packages: see tests/release/languages/test_producers.py)
-	@$(BIN)/pytest tests/release/languages/test_producers.py
-
-receivers: $(READY) ## run the receivers in docs/receive in every language, and verify signatures with Node's libraries (Debian packages: see tests/release/languages/test_receivers.py)
-	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
-
-catalog: $(READY) ## write schema/catalog.txt from the migrations
-	@$(BIN)/python -m tests.integration.schema.snapshot
-
-surfaces: RELEASE = $(shell git rev-parse --short=7 HEAD)
-surfaces: $(READY) ## record what programs can depend on as tests/release/upgrade/RELEASE.txt; RELEASE= is the commit by default
-	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces $(RELEASE)
-
-browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
-	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py
-
-screenshots: $(READY) ## write docs/images/*.png
-	@$(BIN)/pytest tests/release/browser/screenshots.py
-
-recording: $(READY) ## write docs/images/demo.svg from a run of the demo
-	@$(BIN)/python -m tests.system.local.recording
-
-pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
-	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
-
-upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
-	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py
-
-rollout: $(READY) ## replace one version with another, and scale from 1 replica to 8 and back, under load
-	@$(BIN)/pytest -s tests/stress/rollout/test_rollout.py
-
-fleet: $(READY) ## check the limits for the whole fleet while 1 replica becomes 8 and 1 again under load; QUICK=1 JSON=1
-	@$(BIN)/python -m tests.stress.fleet $(if $(QUICK),--quick) $(if $(JSON),--json)
-
-replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
-	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)
-
-pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
-	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) \
-		$(if $(ARGS),$(ARGS),tests/system/runtime tests/integration/database) || exit 1; done
-
-failover: $(READY) ## lose the primary, switch over and change passwords under load (Debian: patroni etcd-server postgresql-15)
-	@$(BIN)/pytest tests/stress/failover/test_takeover.py tests/stress/failover/test_managed.py
-
-matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
-	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
-
-versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; ONLY=lowest ARGS=
-	@$(BIN)/python -m tests.release.versions --workers $(WORKERS) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
-
-bench: $(READY) ## compare the relay with the textbook queue, bare loops and peers; QUICK=1 for the short form, JOBS= JSON=1
+bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK=1 JOBS= JSON=1
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
-backlog: JOBS = 10000000
-backlog: $(READY) ## measure pages per claim, throughput, CPU and latency with JOBS=10000000 due
-	@$(BIN)/python -m tests.bench.flat --jobs $(JOBS)
-	@$(BIN)/python -m tests.bench.troubles --backlog $(JOBS)
-
-troubles: $(READY) ## measure throughput, CPU and latency with a backlog, broken destinations, many destinations, vacuum held back; QUICK=1
-	@$(BIN)/python -m tests.bench.troubles $(if $(QUICK),--quick)
-
-profile: $(READY) ## profile the CPU time of a replica; LANES=20 or LANES=each
-	@$(BIN)/python -m tests.bench.profile $(if $(LANES),--lanes $(LANES))
-
-model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc)
-	@sh tests/stress/spin/check.sh
-
-histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1
-	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
-
-lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
-	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
-
-fuzz: $(READY) ## try CASES=6000 of hostile rows, configuration, responses, requests and arguments; SEED= JSON=1
-	@$(BIN)/python -m tests.stress.fuzz --cases $(CASES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
-
-faults: $(READY) ## break the network and PostgreSQL under load, as root (Debian: iproute2 iptables); QUICK=1 ONLY='silent or killed'
-	@$(BIN)/pytest $(patsubst %,tests/stress/faults/test_%.py,network postgresql disks defaults) $(if $(QUICK),-m quick) $(if $(ONLY),-k '$(ONLY)')
-
-resources: $(READY) ## run a replica short of descriptors and memory, with wrong clocks and a broken log, as root (Debian: iproute2 faketime); QUICK=1
-	@$(BIN)/pytest -q $(patsubst %,tests/stress/faults/test_%.py,resources memory) $(if $(QUICK),-m quick)
-
-soak: $(READY) ## run MINUTES=10 of load with restarts, and check that nothing is lost and no resource grows; SEED= JSON=1
-	@$(BIN)/python -m tests.stress.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
-
-chaos: SECONDS = 60
-chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED= JSON=1
-	@$(BIN)/python -m tests.stress.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
-
-nightly: ## run the long forms of the checks that .ci/run keeps short; takes some hours
+nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) model matrix versions package-test sample pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
 	$(MAKE) chaos SECONDS=1800
@@ -205,24 +101,128 @@ nightly: ## run the long forms of the checks that .ci/run keeps short; takes som
 	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog
 
-lint: ruff types floors migrations ## run every static check
+venv: $(READY) ## prepare .venv with everything that the other targets need
 
-ruff: $(READY)
-	@$(BIN)/ruff check . && $(BIN)/ruff format --check .
+clean: ## remove .venv, dist, site and caches
+	@rm -rf .venv dist site .cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	@find . -name __pycache__ -prune -exec rm -rf {} +
 
-types: $(READY)
-	@$(BIN)/mypy
+help: ## print this list
+	@sed '/^### Checks of/,$$d' Makefile | $(LIST)
 
-floors: $(READY)
-	@$(BIN)/lint-imports
+help-all: ## list the rare targets too: releases, faults, measurements
+	@$(LIST) Makefile
 
-migrations: $(READY)
-	@$(BIN)/squawk schema/migrations/*.sql
+### Checks of what is shipped (tests/release)
 
-docs: $(READY) ## write docs/reference/configuration.md, docs/reference/cli.md, and the table of surfaces in docs/operate/dashboard.md, from the code
-	@$(BIN)/python -m tests.system.docs.reference
-	@$(BIN)/python -m tests.system.docs.manual
-	@$(BIN)/python -m tests.integration.web.surfaces
+package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the oldest and newest
+	@$(BIN)/pytest tests/release/package
+
+image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/run)
+	@$(BIN)/pytest tests/release/image
+
+chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37
+	@$(BIN)/pytest -q tests/release/chart
+
+upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
+	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py
+
+producers: $(READY) ## run the code of docs/produce in every language (Debian: see .ci/run)
+	@$(BIN)/pytest tests/release/languages/test_producers.py
+
+receivers: $(READY) ## run the code of docs/receive in every language (Debian: see .ci/run)
+	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
+
+browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
+	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py
+
+matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
+	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
+
+versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; ONLY=lowest ARGS=
+	@$(BIN)/python -m tests.release.versions --workers $(WORKERS) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
+
+### Load and faults (tests/stress)
+
+chaos: SECONDS = 60
+chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED= JSON=1
+	@$(BIN)/python -m tests.stress.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+
+histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1
+	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+
+model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc)
+	@sh tests/stress/spin/check.sh
+
+fuzz: $(READY) ## try CASES=6000 of hostile rows, configuration, responses, requests and arguments; SEED= JSON=1
+	@$(BIN)/python -m tests.stress.fuzz --cases $(CASES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+
+faults: $(READY) ## break the network and PostgreSQL under load, as root (Debian: iproute2 iptables); QUICK=1 ONLY='silent or killed'
+	@$(BIN)/pytest $(patsubst %,tests/stress/faults/test_%.py,network postgresql disks defaults) $(if $(QUICK),-m quick) $(if $(ONLY),-k '$(ONLY)')
+
+resources: $(READY) ## run a replica short of descriptors and memory, with wrong clocks and a broken log, as root (Debian: iproute2 faketime); QUICK=1
+	@$(BIN)/pytest -q $(patsubst %,tests/stress/faults/test_%.py,resources memory) $(if $(QUICK),-m quick)
+
+failover: $(READY) ## lose the primary, switch over and change passwords under load (Debian: patroni etcd-server postgresql-15)
+	@$(BIN)/pytest tests/stress/failover/test_takeover.py tests/stress/failover/test_managed.py
+
+rollout: $(READY) ## replace one version with another, and scale from 1 replica to 8 and back, under load
+	@$(BIN)/pytest -s tests/stress/rollout/test_rollout.py
+
+fleet: $(READY) ## check the limits for the whole fleet while 1 replica becomes 8 and 1 again under load; QUICK=1 JSON=1
+	@$(BIN)/python -m tests.stress.fleet $(if $(QUICK),--quick) $(if $(JSON),--json)
+
+replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
+	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)
+
+soak: $(READY) ## run MINUTES=10 of load with restarts, and check that nothing is lost and no resource grows; SEED= JSON=1
+	@$(BIN)/python -m tests.stress.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+
+pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
+	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) \
+		$(if $(ARGS),$(ARGS),tests/system/runtime tests/integration/database) || exit 1; done
+
+### Measurements (tests/bench)
+
+lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
+	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
+
+retain: $(READY) ## measure what deleting finished rows costs concurrent claims, and bloat over 20 turnovers; QUICK=1 JSON=1
+	@$(BIN)/python -m tests.bench.retain $(if $(QUICK),--quick) $(if $(JSON),--json)
+
+kept: $(READY) ## measure what JOBS=2000000 delivered jobs, with payloads of BYTES=500, cost claims
+	@$(BIN)/python -m tests.bench.kept $(if $(JOBS),--jobs $(JOBS)) $(if $(BYTES),--bytes $(BYTES))
+
+backlog: JOBS = 10000000
+backlog: $(READY) ## measure pages per claim, throughput, CPU and latency with JOBS=10000000 due
+	@$(BIN)/python -m tests.bench.flat --jobs $(JOBS)
+	@$(BIN)/python -m tests.bench.troubles --backlog $(JOBS)
+
+troubles: $(READY) ## measure throughput, CPU and latency with a backlog, broken destinations, many destinations, vacuum held back; QUICK=1
+	@$(BIN)/python -m tests.bench.troubles $(if $(QUICK),--quick)
+
+hanging: $(READY) ## measure how a hanging destination affects 19 others; prints JSON as the last line
+	@$(BIN)/python -m tests.bench.hanging
+
+rate: $(READY) ## measure how exactly a rate limit holds over 30 s
+	@$(BIN)/python -m tests.bench.rate
+
+sample: $(READY) ## count the pages that the sampled gauges read with 2 million jobs
+	@$(BIN)/pytest tests/bench/test_sample_pages.py
+
+pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
+	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
+
+tracing: $(READY) ## measure deliveries per CPU second with tracing off, at 1 % and at 100 %
+	@$(BIN)/python -m tests.bench.tracing
+
+transport: $(READY) ## compare the CPU time of one POST with aiohttp's client and with ours; JSON=1
+	@$(BIN)/python -m tests.bench.transport $(if $(JSON),--json)
+
+profile: $(READY) ## profile the CPU time of a replica; LANES=20 or LANES=each
+	@$(BIN)/python -m tests.bench.profile $(if $(LANES),--lanes $(LANES))
+
+### Releases
 
 wheel: $(DEMO) ## build dist/*.whl and dist/*.tar.gz, of the relay and of the modules for producers and receivers
 	@$(BIN)/python -m hatchling build
@@ -238,10 +238,12 @@ requirements: $(UV) ## renew every requirements*.txt; UPGRADE=1 takes the newest
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o tests/bench/peers/requirements.txt
 
-site: $(SITE) ## build site/ from the pages of this repository; fails on a broken link
-	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
-	@echo "read it with: $(BIN)/python -m http.server --directory site" >&2
+surfaces: RELEASE = $(shell git rev-parse --short=7 HEAD)
+surfaces: $(READY) ## record what programs can depend on as tests/release/upgrade/RELEASE.txt; RELEASE= is the commit by default
+	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces $(RELEASE)
 
-clean: ## remove .venv, dist, site and caches
-	@rm -rf .venv dist site .cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
-	@find . -name __pycache__ -prune -exec rm -rf {} +
+screenshots: $(READY) ## write docs/images/*.png
+	@$(BIN)/pytest tests/release/browser/screenshots.py
+
+recording: $(READY) ## write docs/images/demo.svg from a run of the demo
+	@$(BIN)/python -m tests.system.local.recording

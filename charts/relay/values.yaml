@@ -1,4 +1,4 @@
-# `make chart-docs` copies each comment that begins with "--" to the table in README.md.
+# `make generate` copies each comment that begins with "--" to the table in README.md.
 # values.schema.json refuses keys that are not named here.
 # `helm upgrade --reuse-values` renders without the defaults that a release adds, so templates must work without them.
 

@@ -22,7 +22,7 @@ def commands(group: click.Group, above: str = "relay") -> dict[str, click.Comman
 
 def test_the_manual_is_up_to_date() -> None:
     committed = PAGE.read_text(encoding="utf-8")
-    assert committed == manual(), "docs/reference/cli.md is out of date: run `make docs`"
+    assert committed == manual(), "docs/reference/cli.md is out of date: run `make generate`"
 
 
 def test_commands_have_examples_and_options_have_help_texts() -> None:

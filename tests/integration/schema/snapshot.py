@@ -1,4 +1,4 @@
-"""Writes schema/catalog.txt, what the migrations build, from a fresh database: `make catalog`."""
+"""Writes schema/catalog.txt, what the migrations build, from a fresh database: `make generate`."""
 
 import asyncio
 from pathlib import Path
@@ -18,11 +18,9 @@ async def snapshot(dsn: str) -> str:
     return "".join("\t".join(map(str, row)) + "\n" for row in sorted(rows))
 
 
-async def _write(dsn: str) -> None:
-    await migrate(dsn)
-    CATALOG.write_text(await snapshot(dsn))
-
-
-if __name__ == "__main__":
+def of_migrations() -> str:
+    """Returns that text for a new database that has all migrations."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
-        asyncio.run(_write(postgres.create_database("snapshot")))
+        dsn = postgres.create_database("snapshot")
+        asyncio.run(migrate(dsn))
+        return asyncio.run(snapshot(dsn))

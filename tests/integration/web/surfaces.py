@@ -1,4 +1,4 @@
-"""The table in docs/operate/dashboard.md of what can be changed from where. `make docs` writes it.
+"""The table in docs/operate/dashboard.md of what can be changed from where. `make generate` writes it.
 
 A change is a command with --by, since it is recorded. Its last word ends its routes.
 """
@@ -69,7 +69,3 @@ def written() -> str:
     page, found = _TABLE.subn(lambda mark: f"{mark[1]}{table()}\n", PAGE.read_text())
     assert found == 1
     return page
-
-
-if __name__ == "__main__":
-    PAGE.write_text(written())

@@ -8,4 +8,4 @@ def test_no_surface_lacks_a_change() -> None:
 
 
 def test_the_page_has_the_table() -> None:
-    assert PAGE.read_text() == written(), "run `make docs`"
+    assert PAGE.read_text() == written(), "run `make generate`"

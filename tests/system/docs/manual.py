@@ -1,4 +1,4 @@
-"""The page docs/reference/cli.md, which `make docs` writes from the parser."""
+"""The page docs/reference/cli.md, which `make generate` writes from the parser."""
 
 from collections.abc import Iterator
 
@@ -15,7 +15,7 @@ _WIDTH = 98
 _INTRODUCTION = """\
 # Command line
 
-This page is generated from the parser by `make docs`.
+This page is generated from the parser by `make generate`.
 
 Results go to standard output, errors to standard error. `--json` prints one JSON object per line, with durations in
 seconds. Output is coloured only on a terminal, and only if `NO_COLOR` is not set.
@@ -51,7 +51,3 @@ def _pages(command: click.Command, above: click.Context | None, name: str) -> It
         for each in command.list_commands(context):
             if (below := command.get_command(context, each)) is not None:
                 yield from _pages(below, context, each)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(manual(), encoding="utf-8")

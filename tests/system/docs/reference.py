@@ -1,4 +1,4 @@
-"""The page docs/reference/configuration.md, which `make docs` writes from the settings."""
+"""The page docs/reference/configuration.md, which `make generate` writes from the settings."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -35,7 +35,7 @@ effect at the next start.
 A key of the type seconds takes a number, or a duration with the units `ms`, `s`, `m`, `h`, `d` and `w`, such as `30s`,
 `1.5h`, `1h30m` or `5 minutes`. So do its variable and its value in the chart.
 
-This page is generated from the code by `make docs`.
+This page is generated from the code by `make generate`.
 """
 
 _RULES = """\
@@ -206,7 +206,3 @@ def _type(schema: Schema) -> str:
 def _bounds(schema: Schema) -> str:
     signs = {"exclusiveMinimum": ">", "minimum": "≥", "maximum": "≤"}
     return " and".join(f" {sign} {schema[name]}" for name, sign in signs.items() if name in schema)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(reference(), encoding="utf-8")

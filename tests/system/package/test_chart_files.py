@@ -1,4 +1,4 @@
-"""What of the chart is written from something else is up to date; `make chart-docs` writes it."""
+"""What of the chart is written from something else is up to date; `make generate` writes it."""
 
 import pytest
 import yaml
@@ -11,11 +11,11 @@ from tests.release.chart.settings import SCHEMA, schema
 
 
 def test_the_schema_of_values_knows_exactly_the_relays_settings() -> None:
-    assert SCHEMA.read_text() == schema(), "run `make chart-docs`"
+    assert SCHEMA.read_text() == schema(), "run `make generate`"
 
 
 def test_the_table_of_values_is_that_of_the_comments() -> None:
-    assert (CHART / "README.md").read_text() == table.readme(), "run `make chart-docs`"
+    assert (CHART / "README.md").read_text() == table.readme(), "run `make generate`"
 
 
 def test_every_value_has_a_comment() -> None:
@@ -23,7 +23,7 @@ def test_every_value_has_a_comment() -> None:
 
 
 def test_the_golden_render_is_what_the_chart_renders() -> None:
-    assert golden.FILE.read_text() == golden.rendered(), "look at the difference, then run `make chart-docs`"
+    assert golden.FILE.read_text() == golden.rendered(), "look at the difference, then run `make generate`"
 
 
 def test_the_chart_is_of_this_version_of_the_relay() -> None:

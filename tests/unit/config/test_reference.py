@@ -10,7 +10,7 @@ ROOT = Path(__file__).parents[3]
 
 def test_the_reference_page_is_up_to_date() -> None:
     committed = PAGE.read_text(encoding="utf-8")
-    assert committed == reference(), "docs/reference/configuration.md is out of date: run `make docs`"
+    assert committed == reference(), "docs/reference/configuration.md is out of date: run `make generate`"
 
 
 def test_the_reference_does_not_depend_on_the_machine(tmp_path: Path) -> None:
