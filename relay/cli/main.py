@@ -144,7 +144,14 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
     async with open_database(settings) as database:
         registry = Destinations(database, actor=actor())
         synced = await registry.sync(destinations, generation=settings.registry.generation, retire=retire)
+        served = await registry.served()
     click.echo(output.as_json(synced) if as_json else output.sync_text(synced))
+    for name in synced.registered:
+        if served is not None and name not in served:
+            remark(
+                f"no running replica has {name} yet, so its jobs wait; if this deployment fails, "
+                f"`relay sync --retire {name}` with the previous configuration stops routing to it"
+            )
     for name in synced.locked:
         reason = "another session holds its row lock in outbox.destination; try again"
         remark(f"{name} was not changed: {reason}")
@@ -158,8 +165,8 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
 async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     """Find what would keep a replica from working, and say how to fix it.
 
-    Checks the configuration, the database, its schema and privileges, clocks and LISTEN. Exits with 1 if there is a
-    fault, with 0 if there are only warnings.
+    Checks the configuration, the database, its schema and privileges, clocks and LISTEN, and that the running replicas
+    have every registered destination. Exits with 1 if there is a fault, with 0 if there are only warnings.
 
     \b
     Example: relay check --json | jq -r 'select(.level != "ok") | .sentence'

@@ -152,7 +152,10 @@ async def _connected(
             yield _problem(each)
         if not found and not behind:
             yield Finding("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
-        yield _registry(await registry.registered(), destinations, settings.destination_names())
+        registered, names = await registry.registered(), settings.destination_names()
+        yield _registry(registered, destinations, names)
+        for finding in _unserved(registered, await registry.served(), names):
+            yield finding
         unfinished = [_unfinished(each) for each in await registry.backfills() if not each.ended]
         for finding in (*unfinished, *await _disagreements(database)):
             yield finding
@@ -213,6 +216,30 @@ def _registry(
     if not differences:
         return Finding("registry", "ok", "matches the configuration")
     return Finding("registry", "warning", "; ".join(differences))
+
+
+def _unserved(
+    registered: Sequence[RegisteredDestination], served: set[str] | None, configured: frozenset[str]
+) -> Iterator[Finding]:
+    """The registered destinations that no live replica has; `served` is None if no replica is live.
+
+    The check also runs before a deployment starts its replicas. So it is no fault that none runs, or that the running
+    ones lack a destination of this configuration. The jobs of a paused destination are meant to wait.
+    """
+    active = [each for each in registered if not each.retired]
+    if served is None:
+        if active:
+            yield Finding("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
+        return
+    for each in active:
+        if each.name in served:
+            continue
+        waiting = f"{each.name} is registered, but no running replica has it, so its jobs wait"
+        if each.name in configured:
+            yield Finding("served", "warning", f"{waiting} until a replica starts with this configuration")
+        else:
+            advice = f"deploy it again, or stop routing to it with `relay sync --retire {each.name}`"
+            yield Finding("served", "warning" if each.paused else "fault", f"{waiting}: {advice}")
 
 
 async def _disagreements(database: Database) -> list[Finding]:

@@ -247,6 +247,11 @@ class Destinations:
         """Returns a snapshot of the outbox."""
         return await status(self._database, len(await self.registered()))
 
+    async def served(self) -> set[str] | None:
+        """Returns the destinations that a live replica has, or None if no replica is live."""
+        replicas, conditions = await self._database.transact(("replicas", {}), ("conditions", {"destinations": None}))
+        return {row[0] for row in conditions} if replicas else None
+
     async def missing_privileges(self) -> tuple[list[str], bool]:
         """Returns the privileges that the connected role lacks, and whether it is a member of outbox_relay."""
         [found] = await self._database.transact(("privileges", {}))

@@ -34,10 +34,11 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     assert (result.code, result.err) == (0, "")
     assert levels(result) == dict.fromkeys(
         ["configuration", "database", "schema", "privileges", "clock", "tables", "registry", "listen"], "ok"
-    )
+    ) | {"served": "warning"}
     assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in findings(result)["configuration"][1]
     text = await relay("check")
-    assert [line.split()[:2] for line in text.out.splitlines()] == [["ok", f"{subject}:"] for subject in levels(result)]
+    starts = [[each["level"], f"{each['subject']}:"] for each in result.lines]
+    assert [line.split()[:2] for line in text.out.splitlines()] == starts
 
 
 async def test_a_backfill_that_has_not_ended_is_named_until_it_is_aborted(relay: Relay, connection: Connection) -> None:

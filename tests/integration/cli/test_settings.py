@@ -109,7 +109,8 @@ async def test_every_command_works_with_extreme_settings(run_relay: Relay, confi
     assert (await run("migrate")).out.startswith("applied 0001_job, ")
     await run("migrate", "--check")
     await run("sync")
-    warnings = [each["sentence"] for each in (await run("check", "--schema", "--json")).lines if each["level"] != "ok"]
+    found = (await run("check", "--schema", "--json")).lines
+    warnings = [each["sentence"] for each in found if each["level"] != "ok" and each["subject"] != "served"]
     assert [each for each in warnings if "new sessions are read-only" not in each] == []
 
     with psycopg.connect(odd_user) as producer:

@@ -1,0 +1,64 @@
+"""`relay check` and `relay sync` name a registered destination that no running replica has."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.integration.cli.conftest import Connection, Relay, Result, configure
+
+AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"
+REGISTER = "INSERT INTO outbox.destination (name, topics) VALUES (%s, '{*}')"
+
+
+@pytest.fixture(autouse=True)
+async def _running(replica: str, connection: Connection) -> None:
+    """A replica of billing and search, which stays live however long the test takes."""
+    await connection.execute("UPDATE outbox.replica SET seen_at = now() + interval '1 h' WHERE name = %s", [replica])
+
+
+def unserved(result: Result) -> list[tuple[str, str]]:
+    return [(each["level"], each["sentence"]) for each in result.lines if each["subject"] == "served"]
+
+
+async def test_a_destination_left_by_a_rollback_is_a_fault_until_it_is_retired(relay: Relay, connection: Connection):
+    await connection.execute(REGISTER, ["audit"])
+    result = await relay("check", "--json")
+    [(level, sentence)] = unserved(result)
+    assert (result.code, level) == (1, "fault")
+    await relay(*sentence.split("`")[1].split()[1:])
+    result = await relay("check", "--json")
+    assert (result.code, unserved(result)) == (0, [])
+
+
+async def test_a_destination_that_is_being_deployed_is_named_and_stops_nothing(relay: Relay, configured: Path):
+    configure(configured, more=AUDIT)
+    synced = await relay("sync")
+    [remark] = synced.err.splitlines()
+    assert synced.code == 0
+    assert "`relay sync --retire audit`" in remark
+    result = await relay("check", "--json")
+    [(level, sentence)] = unserved(result)
+    assert (result.code, level, sentence.split()[0]) == (0, "warning", "audit")
+
+
+async def test_a_destination_that_only_other_replicas_have_is_served(relay: Relay, connection: Connection):
+    await connection.execute(REGISTER, ["audit"])
+    await connection.execute("UPDATE outbox.replica SET destinations = '{audit}'")
+    result = await relay("check", "--json")
+    assert (result.code, unserved(result)) == (0, [])
+
+
+async def test_a_paused_destination_without_a_replica_is_a_warning(relay: Relay, connection: Connection):
+    await connection.execute(REGISTER, ["audit"])
+    await relay("pause", "audit")
+    result = await relay("check", "--json")
+    assert (result.code, [level for level, _ in unserved(result)]) == (0, ["warning"])
+
+
+async def test_it_is_a_warning_that_no_replica_runs(relay: Relay, connection: Connection):
+    await connection.execute(REGISTER, ["audit"])
+    await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '1 min'")
+    result = await relay("check", "--json")
+    [(level, sentence)] = unserved(result)
+    assert (result.code, level) == (0, "warning")
+    assert sentence.startswith("no replica is running")
