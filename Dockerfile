@@ -33,6 +33,9 @@ LABEL org.opencontainers.image.title="outbox-relay" \
       org.opencontainers.image.created="$CREATED"
 # The relay does not need pip, and an intruder could use it.
 RUN pip uninstall --yes --quiet --root-user-action ignore pip && rm -rf /usr/local/lib/python3*/ensurepip
+# The base image has no bytecode for the standard library, and a read-only container would compile it at every start.
+# The sources never change here, so the bytecode need not depend on their timestamps.
+RUN python -m compileall -q -f --invalidation-mode unchecked-hash -x '/(idlelib|tkinter|turtledemo)/' /usr/local/lib/python3.*/
 COPY --from=build /opt/relay /opt/relay
 # A container has its own network, so a fixed port cannot conflict.
 ENV PATH=/opt/relay/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 RELAY_WEB_HOST=0.0.0.0 RELAY_WEB_PORT=8080

@@ -27,7 +27,8 @@ PACKAGES = (
 )
 # The documentation that Debian's slim images leave out, and what of Python is not for running programs.
 UNWANTED = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "/usr/share/info/*")
-LEFT_OUT = {"__pycache__", "idlelib", "site-packages", "test", "tkinter", "turtledemo"}
+# Python's own image deletes all bytecode and tests too.
+LEFT_OUT = {"__pycache__", "idlelib", "site-packages", "test", "tests", "tkinter", "turtledemo"}
 HARDENED = (
     *("--read-only", "--read-only-tmpfs=false", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"),
     *("--network", "host", "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=1024:1024"),
@@ -73,7 +74,7 @@ class Store:
         self.buildah("add", "--quiet", container, str(system), "/")
         self.buildah("add", "--quiet", container, str(python), "/usr/local")
         pip = "ldconfig && python3 -m ensurepip --default-pip && ln -sf python3 /usr/local/bin/python"
-        self.buildah("run", container, "--", "sh", "-c", pip)
+        self.buildah("run", container, "--", "sh", "-c", f"export PYTHONDONTWRITEBYTECODE=1 && {pip}")
         self.buildah("commit", "--quiet", "--rm", container, BASE)
 
     def build(self, **arguments: str) -> None:

@@ -163,6 +163,15 @@ def test_nothing_in_the_image_builds_or_installs_python_packages(store: Store) -
     assert Containers(store).run("-c", probe, options=("--entrypoint", "python")) == Done(0, "[] []\n")
 
 
+def test_a_start_compiles_no_module(store: Store) -> None:
+    imports = "import relay.cli.main, relay.runtime.run"
+    done = Containers(store).run("-v", "-c", imports, options=("--entrypoint", "python"))
+    loaded = re.findall(r"^# code object from '?(.+?)'?$", done.output, re.MULTILINE)
+    assert done.code == 0
+    assert any("/asyncio/" in file for file in loaded)
+    assert [file for file in loaded if not file.endswith(".pyc")] == []
+
+
 async def test_migrate_sync_check_run_deliver_and_stop(
     containers: Containers, receiver: Receiver, new_database: str
 ) -> None:
