@@ -62,12 +62,12 @@ test:
 setup:
   # -- How often a failed `relay migrate` or `relay sync` is retried.
   backoffLimit: 3
-  # -- Seconds after which Kubernetes ends the Job.
+  # -- Seconds after which Kubernetes ends the Job of `relay migrate`. That of `relay sync` gets at most 240. Helm deletes either when its own `--timeout` is over.
   activeDeadlineSeconds: 600
-  # -- Additional annotations of the Job.
+  # -- Additional annotations of the Jobs of `relay migrate` and `relay sync`. `helm.sh/hook-delete-policy` replaces the chart's policy, which deletes a failed Job.
   annotations: {}
 
-# -- Number of pods, if `autoscaling` is off.
+# -- Number of pods, if `autoscaling` is off. With Helm 4, an upgrade keeps the number that `kubectl scale` has set.
 replicaCount: 2
 
 # -- Number of old ReplicaSets that are kept for `kubectl rollout undo`.
@@ -148,7 +148,7 @@ extraEnvFrom: []
 extraVolumes: []
 # -- Mounts of these volumes.
 extraVolumeMounts: []
-# -- Containers that run before the relay, in every pod. One with `restartPolicy: Always` runs beside it, as a database's proxy must (Kubernetes 1.29).
+# -- Containers that run before the relay, in every pod. One with `restartPolicy: Always` runs beside it, as a database's proxy must (Kubernetes 1.29). Each needs its own `securityContext`.
 initContainers: []
 # -- Containers beside the relay, in the replicas' pods only.
 extraContainers: []

@@ -11,7 +11,7 @@ from relay.config import load
 INSERT = "INSERT INTO outbox.job (destination, topic, payload) VALUES (%s, 'relay.ping', '{}') RETURNING id"
 STATUS = "SELECT status, attempts FROM outbox.job WHERE id = %s"
 
-with psycopg.connect(load().database.dsn.text(), autocommit=True) as database:
+with psycopg.connect(load().database.current_dsn(), autocommit=True) as database:
     [(job,)] = database.execute(INSERT, [destination]).fetchall()
     for _ in range(60):
         # With `retention.done_s: 0`, a delivered job is deleted at once.

@@ -52,10 +52,3 @@ annotations: {{- toYaml . | nindent 2 }}
 {{ default "default" .Values.serviceAccount.name }}
 {{- end -}}
 {{- end }}
-
-{{- /* Hooks run before the release's other objects exist, so they have objects of their own. */ -}}
-{{- define "relay.hook" -}}
-helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-helm.sh/hook-weight: {{ . | quote }}
-helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-{{- end }}

@@ -1,9 +1,12 @@
-{{- /* A container: dict "root" $ "name" NAME "args" [VERB]; "owner" true connects it as the schema's owner. */ -}}
+{{- /* A container: dict "root" $ "name" NAME "args" [VERB]; "owner" true connects it as the schema's owner, and "command" replaces `relay`. */ -}}
 {{- define "relay.container" -}}
 {{- $values := .root.Values -}}
 name: {{ .name }}
 image: {{ include "relay.image" .root | quote }}
 imagePullPolicy: {{ $values.image.pullPolicy }}
+{{- with .command }}
+command: [{{ . }}]
+{{- end }}
 args: {{- toYaml .args | nindent 2 }}
 env:
   - name: RELAY_CONFIG

@@ -1,9 +1,11 @@
 apiVersion: apps/v1
 kind: Deployment
-metadata: {{- include "relay.metadata" (dict "root" $) | nindent 2 }}
+{{- /* The next upgrade reads this annotation in "relay.replicas". */}}
+{{- $count := ternary dict (dict "outbox-relay/replica-count" (.Values.replicaCount | int | toString)) .Values.autoscaling.enabled }}
+metadata: {{- include "relay.metadata" (dict "root" $ "annotations" $count) | nindent 2 }}
 spec:
   {{- if not .Values.autoscaling.enabled }}
-  replicas: {{ .Values.replicaCount | int }}
+  replicas: {{ include "relay.replicas" . }}
   {{- end }}
   {{- if hasKey .Values "revisionHistoryLimit" }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit | int }}

@@ -1,52 +1,43 @@
 {{- /* `relay sync` fails without any destination to register or retire. */}}
 {{- $syncs := and .Values.sync.enabled (gt (len (concat (keys .Values.destinations) .Values.sync.retire)) 0) }}
 {{- if or .Values.migrate.enabled $syncs }}
-{{- $before := include "relay.hook" "-5" | fromYaml }}
+{{- /* These hooks run before the release's other objects exist, so they have objects of their own. */}}
+{{- $before := include "relay.hook" (dict "when" "pre" "weight" -5) | fromYaml }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-setup" "annotations" $before) | nindent 2 }}
 data:
   relay.yaml: | {{- include "relay.yaml" . | nindent 4 }}
----
 {{- $account := include "relay.serviceAccount" . }}
 {{- if .Values.serviceAccount.create }}
 {{- $account = printf "%s-setup" (include "relay.fullname" .) }}
 {{- $annotations := merge (dict) $before .Values.serviceAccount.annotations }}
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-setup" "annotations" $annotations) | nindent 2 }}
 automountServiceAccountToken: false
+{{- end }}
+{{- $pod := dict "root" $ "config" (printf "%s-setup" (include "relay.fullname" .)) "serviceAccount" $account }}
+{{- $own := default dict .Values.setup.annotations }}
+{{- $policy := pick $own "helm.sh/hook-delete-policy" }}
+{{- if .Values.migrate.enabled }}
 ---
+{{- $annotations := merge (dict) $policy (include "relay.hook" (dict "when" "pre" "weight" 0) | fromYaml) $own }}
+{{- $container := include "relay.container" (dict "root" $ "name" "migrate" "owner" true "args" (list "migrate")) }}
+{{- $deadline := .Values.setup.activeDeadlineSeconds }}
+{{ include "relay.job" (dict "root" $ "suffix" "-setup" "annotations" $annotations "deadline" $deadline "pod" $pod "container" $container) }}
 {{- end }}
-{{- $migrate := dict "root" $ "name" "migrate" "owner" true "args" (list "migrate") }}
-{{- $sync := dict "root" $ "name" "sync" "args" (list "sync") }}
+{{- if $syncs }}
+---
+{{- $arguments := list "sync" }}
 {{- range .Values.sync.retire }}
-{{- $_ := set $sync "args" (concat $sync.args (list "--retire" .)) }}
+{{- $arguments = concat $arguments (list "--retire" .) }}
 {{- end }}
-apiVersion: batch/v1
-kind: Job
-{{- $annotations := merge (dict) (include "relay.hook" "0" | fromYaml) .Values.setup.annotations }}
-metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-setup" "annotations" $annotations) | nindent 2 }}
-spec:
-  backoffLimit: {{ .Values.setup.backoffLimit | int }}
-  activeDeadlineSeconds: {{ .Values.setup.activeDeadlineSeconds | int }}
-  template:
-    metadata:
-      labels: {{- include "relay.podLabels" (dict "root" $ "component" "setup") | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-    spec:
-      restartPolicy: Never
-      {{- $pod := dict "root" $ "config" (printf "%s-setup" (include "relay.fullname" .)) "serviceAccount" $account }}
-      {{- include "relay.pod" $pod | nindent 6 }}
-      {{- $first := .Values.initContainers | default list }}
-      {{- if and .Values.migrate.enabled $syncs }}
-      {{- $first = append $first (include "relay.container" $migrate | fromYaml) }}
-      {{- end }}
-      {{- with $first }}
-      initContainers: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      containers:
-        - {{ include "relay.container" ($syncs | ternary $sync $migrate) | indent 10 | trim }}
+{{- $annotations := merge (dict) $policy (include "relay.hook" (dict "when" "pre" "weight" 1) | fromYaml) $own }}
+{{- $container := include "relay.container" (dict "root" $ "name" "sync" "args" $arguments) }}
+{{- /* Less than Helm's default timeout of 300 s, for a Job that nobody deletes because Helm was interrupted. */}}
+{{- $deadline := min .Values.setup.activeDeadlineSeconds 240 }}
+{{ include "relay.job" (dict "root" $ "suffix" "-sync" "annotations" $annotations "deadline" $deadline "pod" $pod "container" $container) }}
+{{- end }}
 {{- end }}

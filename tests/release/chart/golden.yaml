@@ -27,7 +27,7 @@ metadata:
     helm.sh/chart: relay-0.1.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
     helm.sh/hook-weight: '-5'
 data:
   relay.yaml: "database:\n  dsn:\n    file: /run/relay/secrets/relay-database/dsn\ndestinations:\n  billing:\n    secrets:\n\
@@ -45,6 +45,8 @@ metadata:
     app.kubernetes.io/name: relay
     app.kubernetes.io/version: 0.1.0
     helm.sh/chart: relay-0.1.0
+  annotations:
+    outbox-relay/replica-count: '2'
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -177,6 +179,123 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
+  name: relay-served
+  namespace: outbox
+  labels:
+    app.kubernetes.io/instance: relay
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: relay
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: relay-0.1.0
+  annotations:
+    helm.sh/hook: post-install,post-upgrade,post-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+    helm.sh/hook-weight: '0'
+spec:
+  backoffLimit: 3
+  activeDeadlineSeconds: 240
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: setup
+        app.kubernetes.io/instance: relay
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: relay
+        app.kubernetes.io/version: 0.1.0
+    spec:
+      restartPolicy: Never
+      serviceAccountName: relay
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      volumes:
+      - name: config
+        configMap:
+          name: relay
+      - name: files
+        projected:
+          defaultMode: 288
+          sources:
+          - secret:
+              items:
+              - key: new
+                path: secrets/relay-billing/new
+              name: relay-billing
+          - secret:
+              items:
+              - key: dsn
+                path: secrets/relay-database/dsn
+              name: relay-database
+      containers:
+      - name: served
+        image: outbox-relay:0.1.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - python
+        args:
+        - -c
+        - "\"\"\"Names each registered destination that the release does not serve: a hook after install, upgrade and rollback.\n\
+          \nA finding does not fail the hook. Replicas may only be slow to start, and Helm leaves a release whose rollback\
+          \ hook has\nfailed in `pending-rollback`, where it refuses every upgrade.\n\"\"\"\n\nimport sys\nimport time\n\n\
+          import psycopg\n\nfrom relay.config import load\n\n[namespace, deployment, wait_s] = sys.argv[1:]\nKUBECTL = f\"\
+          kubectl --namespace {namespace}\"\nSERVED = \"\"\"\nSELECT d.name,\n       EXISTS (SELECT FROM outbox.replica r\
+          \ WHERE r.seen_at > now() - interval '15 s' AND d.name = ANY (r.destinations))\n  FROM outbox.destination d\n WHERE\
+          \ d.retired_at IS NULL\n ORDER BY d.name\n\"\"\"\n\nsettings = load()\ndeadline = time.monotonic() + int(wait_s)\n\
+          try:\n    # The image of the first release has no `current_dsn`.\n    dsn = getattr(settings.database, \"current_dsn\"\
+          , settings.database.dsn.text)()\n    with psycopg.connect(dsn, autocommit=True, prepare_threshold=None, connect_timeout=10)\
+          \ as database:\n        while True:\n            served = dict(database.execute(SERVED).fetchall())\n          \
+          \  awaited = [name for name in served if name in settings.destinations and not served[name]]\n            if not\
+          \ awaited or time.monotonic() >= deadline:\n                break\n            time.sleep(0.5)\nexcept psycopg.Error\
+          \ as error:\n    command = f\"{KUBECTL} exec deploy/{deployment} -- relay check\"\n    sys.stdout.write(f\"WARNING:\
+          \ the destinations could not be checked ({type(error).__name__}). Run: {command}\\n\")\n    sys.exit()\n\nlines\
+          \ = [\n    f\"WARNING: {name} is registered, but no running replica has it yet, so its jobs wait. \"\n    f\"To\
+          \ see why: {KUBECTL} describe deploy/{deployment}; {KUBECTL} get pods\"\n    for name in awaited\n]\n# A replica\
+          \ that has one of these may be an old one that is about to stop, so it does not count.\nlines += [\n    f\"WARNING:\
+          \ {name} is registered, but this revision does not have it. Unless another release serves it, its jobs \"\n    f\"\
+          wait. Add it to `destinations`, or stop routing to it when the rollout has ended: \"\n    f\"{KUBECTL} exec deploy/{deployment}\
+          \ -- relay sync --retire {name}\"\n    for name in served\n    if name not in settings.destinations\n]\nsys.stdout.write(\"\
+          \\n\".join(lines or [\"every registered destination is served\"]) + \"\\n\")\n"
+        - outbox
+        - relay
+        - '60'
+        env:
+        - name: RELAY_CONFIG
+          value: /etc/relay/relay.yaml
+        - name: RELAY_WEB_HOST
+          value: 0.0.0.0
+        - name: RELAY_WEB_PORT
+          value: '8080'
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        resources:
+          limits:
+            cpu: '1'
+            memory: 512Mi
+          requests:
+            cpu: 100m
+            memory: 192Mi
+        volumeMounts:
+        - name: config
+          mountPath: /etc/relay
+          readOnly: true
+        - name: files
+          mountPath: /run/relay
+          readOnly: true
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
   name: relay-setup
   namespace: outbox
   labels:
@@ -187,7 +306,8 @@ metadata:
     helm.sh/chart: relay-0.1.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
     helm.sh/hook-weight: '0'
 spec:
   backoffLimit: 3
@@ -230,8 +350,11 @@ spec:
               - key: dsn
                 path: secrets/relay-database/dsn
               name: relay-database
-      initContainers:
-      - args:
+      containers:
+      - name: migrate
+        image: outbox-relay:0.1.0
+        imagePullPolicy: IfNotPresent
+        args:
         - migrate
         env:
         - name: RELAY_CONFIG
@@ -240,9 +363,12 @@ spec:
           value: 0.0.0.0
         - name: RELAY_WEB_PORT
           value: '8080'
-        image: outbox-relay:0.1.0
-        imagePullPolicy: IfNotPresent
-        name: migrate
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
         resources:
           limits:
             cpu: '1'
@@ -250,19 +376,71 @@ spec:
           requests:
             cpu: 100m
             memory: 192Mi
-        securityContext:
-          allowPrivilegeEscalation: false
-          capabilities:
-            drop:
-            - ALL
-          readOnlyRootFilesystem: true
         volumeMounts:
-        - mountPath: /etc/relay
-          name: config
+        - name: config
+          mountPath: /etc/relay
           readOnly: true
-        - mountPath: /run/relay
-          name: files
+        - name: files
+          mountPath: /run/relay
           readOnly: true
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: relay-sync
+  namespace: outbox
+  labels:
+    app.kubernetes.io/instance: relay
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: relay
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: relay-0.1.0
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+    helm.sh/hook-weight: '1'
+spec:
+  backoffLimit: 3
+  activeDeadlineSeconds: 240
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: setup
+        app.kubernetes.io/instance: relay
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: relay
+        app.kubernetes.io/version: 0.1.0
+    spec:
+      restartPolicy: Never
+      serviceAccountName: relay-setup
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      volumes:
+      - name: config
+        configMap:
+          name: relay-setup
+      - name: files
+        projected:
+          defaultMode: 288
+          sources:
+          - secret:
+              items:
+              - key: new
+                path: secrets/relay-billing/new
+              name: relay-billing
+          - secret:
+              items:
+              - key: dsn
+                path: secrets/relay-database/dsn
+              name: relay-database
       containers:
       - name: sync
         image: outbox-relay:0.1.0
@@ -311,7 +489,8 @@ metadata:
     helm.sh/chart: relay-0.1.0
   annotations:
     helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation
+    helm.sh/hook-weight: '0'
 spec:
   restartPolicy: Never
   serviceAccountName: relay
@@ -445,6 +624,6 @@ metadata:
     helm.sh/chart: relay-0.1.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
     helm.sh/hook-weight: '-5'
 automountServiceAccountToken: false

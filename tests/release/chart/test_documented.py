@@ -13,7 +13,7 @@ from relay.local.sandbox import Sandbox
 from relay.telemetry import instruments
 from tests.release.chart.helm import CHART, Engine, Helm4
 from tests.release.chart.kubelet import lay_out
-from tests.release.chart.pod import one
+from tests.release.chart.pod import containers, one, specs
 from tests.support.pages import snippet, text
 from tests.support.postgres import Postgres
 
@@ -27,6 +27,17 @@ def test_every_example_of_values_is_taken(engine: Engine, page: str, example: st
     values = yaml.safe_load(snippet(page, example))
     assert engine.lint(values) == []
     assert engine.render(values)
+
+
+@pytest.mark.parametrize(("page", "example"), EXAMPLES)
+def test_every_example_meets_the_restricted_profile(page: str, example: str) -> None:
+    for pod in specs(Helm4().render(yaml.safe_load(snippet(page, example)))).values():
+        for container in containers(pod):
+            context = pod["securityContext"] | container.get("securityContext", {})
+            assert context.get("allowPrivilegeEscalation") is False
+            assert context["capabilities"] == {"drop": ["ALL"]}
+            assert (context["runAsNonRoot"], context["seccompProfile"]) == (True, {"type": "RuntimeDefault"})
+        assert {kind for volume in pod["volumes"] for kind in volume} <= {"name", "configMap", "emptyDir", "projected"}
 
 
 @pytest.mark.parametrize(("example", "path"), [("argocd", ["source", "helm", "valuesObject"]), ("flux", ["values"])])
@@ -54,7 +65,7 @@ async def test_the_roles_are_enough_to_install(tmp_path: Path) -> None:
             "relay-database": app.replace("postgres@", "relay@"),
             "relay-billing": "whsec_" + "QUJD" * 8,
         }
-        for number, owner in enumerate(("Job relay-setup", "Pod relay-check")):
+        for number, owner in enumerate(("Job relay-setup", "Job relay-sync", "Pod relay-check")):
             await lay_out(rendered, owner, tmp_path / str(number), content).run()
         async with await psycopg.AsyncConnection.connect(app.replace("postgres@", "shop@"), autocommit=True) as shop:
             await shop.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")

@@ -16,7 +16,7 @@ from relay.local.sandbox import Sandbox
 from tests.release.chart.helm import ROOT, Engine, Helm4, RefusedError
 from tests.release.chart.kubelet import MOUNT, lay_out
 from tests.release.chart.matrix import BILLING, DATABASE, MATRIX
-from tests.release.chart.pod import one, specs
+from tests.release.chart.pod import specs
 from tests.support.postgres import free_port
 from tests.support.receiver import Receiver
 
@@ -88,14 +88,6 @@ def test_the_chart_refuses_the_deadlines_that_the_relay_refuses(
     assert rendered == taken
 
 
-def test_without_destinations_the_setup_job_only_migrates() -> None:
-    # `relay sync` refuses to register nothing, and an installation would fail with it.
-    for row, verbs in (("smallest", ["migrate"]), ("one destination", ["migrate", "sync"])):
-        pod = one(Helm4().render(MATRIX[row]), "Job", "relay-setup")["spec"]["template"]["spec"]
-        containers = [*pod.get("initContainers", []), *pod["containers"]]
-        assert [each["args"][-1] for each in containers] == verbs
-
-
 async def test_the_charts_setup_job_and_replica_run(sandbox: Sandbox, new_database: str, tmp_path: Path) -> None:
     async with Receiver() as receiver:
         destinations = {"billing": BILLING | {"url": receiver.url()}}
@@ -108,6 +100,7 @@ async def test_the_charts_setup_job_and_replica_run(sandbox: Sandbox, new_databa
         rendered = Helm4().render(values)
         content = CONTENT | {"relay-database": new_database}
         await lay_out(rendered, "Job relay-setup", tmp_path / "setup", content).run()
+        await lay_out(rendered, "Job relay-sync", tmp_path / "sync", content).run()
 
         pod = lay_out(rendered, "Deployment relay", tmp_path / "replica", content)
         [container] = pod.spec["containers"]
@@ -121,7 +114,7 @@ async def test_the_charts_setup_job_and_replica_run(sandbox: Sandbox, new_databa
         async with await psycopg.AsyncConnection.connect(new_database, autocommit=True) as shop:
             await shop.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
         await receiver.wait_for(1)
-        await lay_out(rendered, "Pod relay-check", tmp_path / "check", content).run()
+        await lay_out(rendered, "Pod relay-deliver", tmp_path / "deliver", content).run()
         assert [arrival.headers["Relay-Topic"] for arrival in receiver.answered] == ["order.paid", "relay.ping"]
         assert await asyncio.to_thread(sandbox.stop, replica, signal.SIGTERM, then=signal.SIGKILL) == 0, log.read_text()
 

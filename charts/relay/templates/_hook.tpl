@@ -1,0 +1,40 @@
+{{- /*
+The annotations of a hook: dict "when" "pre" or "post" "weight" N.
+
+Helm deletes a hook that has failed or timed out, because a Job that stayed could still run after Helm has reported the
+failure, and `helm uninstall` would leave it behind. Helm prints the log of the Job first.
+*/ -}}
+{{- define "relay.hook" -}}
+helm.sh/hook: {{ .when }}-install,{{ .when }}-upgrade,{{ .when }}-rollback
+helm.sh/hook-weight: {{ .weight | quote }}
+helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+{{- end }}
+
+{{- /*
+A Job that is a hook: dict "root" $ "suffix" "-x" "annotations" {} "deadline" SECONDS "pod" POD "container" YAML.
+POD is the argument of "relay.pod". Helm prints no log of an init container, so each command has a Job of its own.
+*/ -}}
+{{- define "relay.job" -}}
+{{- $values := .root.Values -}}
+{{- $annotations := merge (dict) .annotations (dict "helm.sh/hook-output-log-policy" "hook-succeeded,hook-failed") -}}
+apiVersion: batch/v1
+kind: Job
+metadata: {{- include "relay.metadata" (dict "root" .root "suffix" .suffix "annotations" $annotations) | nindent 2 }}
+spec:
+  backoffLimit: {{ $values.setup.backoffLimit | int }}
+  activeDeadlineSeconds: {{ .deadline | int }}
+  template:
+    metadata:
+      labels: {{- include "relay.podLabels" (dict "root" .root "component" "setup") | nindent 8 }}
+      {{- with $values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      restartPolicy: Never
+      {{- include "relay.pod" .pod | nindent 6 }}
+      {{- with $values.initContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - {{ .container | indent 10 | trim }}
+{{- end }}

@@ -1,0 +1,65 @@
+"""`make chart-test`: the order of the hooks, and what Helm does with them when they end."""
+
+import pytest
+
+from tests.release.chart.helm import Helm4
+from tests.release.chart.matrix import MATRIX
+from tests.release.chart.pod import one
+
+EVERY_HOOK = MATRIX["other containers and objects"]
+POLICY = "helm.sh/hook-delete-policy"
+HELM_TIMEOUT_S = 300
+
+
+def listed(manifest, annotation):
+    return manifest["metadata"].get("annotations", {}).get(annotation, "").split(",")
+
+
+def hooks(values, event):
+    """The Jobs and pods of an event, in the order in which Helm runs them."""
+    found = [each for each in Helm4().render(values) if event in listed(each, "helm.sh/hook")]
+    found.sort(key=lambda each: int(each["metadata"]["annotations"]["helm.sh/hook-weight"]))
+    return [each for each in found if each["kind"] in {"Job", "Pod"}]
+
+
+def commands(jobs):
+    return [[each["name"] for each in job["spec"]["template"]["spec"]["containers"]] for job in jobs]
+
+
+@pytest.mark.parametrize("action", ["install", "upgrade", "rollback"])
+@pytest.mark.parametrize(
+    ("row", "before", "after"),
+    [
+        ("one destination", [["migrate"], ["sync"]], [["served"]]),
+        ("smallest", [["migrate"]], [["served"]]),  # `relay sync` refuses to register nothing
+        ("only sync", [["sync"]], [["served"]]),
+        ("setup by hand", [], []),
+    ],
+)
+def test_each_command_has_a_job_of_its_own(action, row, before, after):
+    assert commands(hooks(MATRIX[row], f"pre-{action}")) == before
+    assert commands(hooks(MATRIX[row], f"post-{action}")) == after
+
+
+def test_helm_prints_the_log_of_a_job_and_deletes_it_however_it_ends():
+    jobs = [*hooks(EVERY_HOOK, "pre-upgrade"), *hooks(EVERY_HOOK, "post-upgrade")]
+    assert len(jobs) == 3
+    for job in jobs:
+        assert listed(job, POLICY) == ["before-hook-creation", "hook-succeeded", "hook-failed"]
+        assert listed(job, "helm.sh/hook-output-log-policy") == ["hook-succeeded", "hook-failed"]
+
+
+def test_the_deletion_policy_is_the_only_hook_annotation_that_values_replace():
+    values = EVERY_HOOK | {"setup": {"annotations": {POLICY: "hook-succeeded", "helm.sh/hook": "test"}}}
+    assert [listed(job, POLICY) for job in hooks(values, "pre-upgrade")] == [["hook-succeeded"]] * 2
+
+
+def test_the_job_that_registers_ends_before_helms_default_timeout():
+    job = one(Helm4().render(EVERY_HOOK | {"setup": {"activeDeadlineSeconds": 3600}}), "Job", "relay-sync")
+    assert job["spec"]["activeDeadlineSeconds"] < HELM_TIMEOUT_S
+
+
+def test_a_test_has_one_container_and_stays_for_its_log():
+    pods = hooks(EVERY_HOOK, "test")
+    assert [[each["name"] for each in pod["spec"]["containers"]] for pod in pods] == [["check"], ["deliver"]]
+    assert [listed(pod, POLICY) for pod in pods] == [["before-hook-creation"]] * 2

@@ -1,0 +1,56 @@
+"""`make chart-test`: the number of replicas in an upgrade of a Deployment that was scaled without Helm."""
+
+import json
+import shutil
+
+import pytest
+
+from tests.release.chart.helm import CHART, RefusedError
+from tests.release.chart.matrix import DATABASE
+from tests.release.chart.pod import one
+
+REPLICAS = {"f:spec": {"f:replicas": {}}}
+HELM_3 = {"manager": "helm", "operation": "Update", "fieldsV1": REPLICAS}
+HELM_4 = {"manager": "helm", "operation": "Apply", "fieldsV1": REPLICAS}
+SCALE = {"manager": "kubectl", "operation": "Update", "subresource": "scale", "fieldsV1": REPLICAS}
+RESTART = {"manager": "kubectl-rollout", "operation": "Update", "fieldsV1": {"f:spec": {"f:template": {}}}}
+STATUS = {"manager": "kube-controller-manager", "operation": "Update", "fieldsV1": {"f:status": {"f:replicas": {}}}}
+
+
+@pytest.fixture
+def upgrade(engine, tmp_path):
+    """Returns `spec.replicas` after an upgrade of an installed Deployment, which stands in for Helm's `lookup`."""
+
+    def replicas(managers, current, count, *, annotated=True):
+        live = one(engine.render(DATABASE), "Deployment")
+        metadata = {"managedFields": [*managers, STATUS]}
+        if annotated:
+            metadata["annotations"] = live["metadata"]["annotations"]
+        found = json.dumps(json.dumps({"metadata": metadata, "spec": {"replicas": current}}))
+        template = shutil.copytree(CHART, tmp_path / "relay") / "templates/_replicas.tpl"
+        lookup = 'lookup "apps/v1" "Deployment" .Release.Namespace (include "relay.fullname" .)'
+        assert lookup in template.read_text()
+        template.write_text(template.read_text().replace(lookup, f"fromJson {found}"))
+        rendered = engine.render(DATABASE | {"replicaCount": count}, tmp_path / "relay")
+        return one(rendered, "Deployment")["spec"]["replicas"]
+
+    return replicas
+
+
+@pytest.mark.parametrize(("current", "count"), [(3, 2), (0, 2), (5, 5)])
+def test_server_side_apply_keeps_the_number_that_kubectl_has_set(upgrade, current, count):
+    assert upgrade([HELM_4, SCALE], current, count) == current
+
+
+def test_an_upgrade_from_a_chart_without_the_annotation_keeps_it_too(upgrade):
+    assert upgrade([HELM_4, SCALE], 6, 4, annotated=False) == 6
+
+
+@pytest.mark.parametrize("managers", [[HELM_4], [HELM_4, RESTART], [HELM_3, SCALE]])
+def test_the_replica_count_applies_where_it_cannot_conflict(upgrade, managers):
+    assert upgrade(managers, 3, 5) == 5
+
+
+def test_a_new_replica_count_that_would_conflict_is_refused_with_the_command(upgrade):
+    with pytest.raises(RefusedError, match="`kubectl --namespace outbox scale deploy/relay --replicas=5`"):
+        upgrade([HELM_4, SCALE], 3, 5)

@@ -1,0 +1,60 @@
+"""`make chart-test`: what the hook after an install, upgrade or rollback prints. It must not fail the release."""
+
+import json
+import subprocess
+import sys
+
+import psycopg
+import pytest
+
+from tests.release.chart.helm import CHART
+
+# It stays live however long the test takes.
+REPLICA = """
+INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
+VALUES ('r1', '0', now(), now() + interval '1 h', %s)
+"""
+
+
+@pytest.fixture
+def hook(tmp_path):
+    """Runs the hook for a revision that has billing, and returns its lines."""
+
+    def run(dsn):
+        destinations = {"billing": {"url": "http://127.0.0.1:9/", "signed": False}}
+        (tmp_path / "relay.yaml").write_text(json.dumps({"database": {"dsn": dsn}, "destinations": destinations}))
+        argv = [sys.executable, CHART / "files/served.py", "outbox", "relay", "0"]
+        environment = {"RELAY_CONFIG": str(tmp_path / "relay.yaml")}
+        return subprocess.run(argv, env=environment, capture_output=True, text=True, check=True).stdout.splitlines()
+
+    return run
+
+
+def prepare(dsn, *, registered, served):
+    with psycopg.connect(dsn) as connection:
+        connection.execute("INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])", [registered])
+        connection.execute("INSERT INTO outbox.destination (name, retired_at) VALUES ('retired', now())")
+        connection.execute(REPLICA, [served])
+
+
+def test_it_says_that_every_destination_is_served(hook, database):
+    prepare(database, registered=["billing"], served=["billing"])
+    assert hook(database) == ["every registered destination is served"]
+
+
+def test_a_destination_that_a_rollback_left_is_named_while_old_replicas_still_have_it(hook, database):
+    prepare(database, registered=["audit", "billing"], served=["audit", "billing"])
+    [line] = hook(database)
+    assert line.startswith("WARNING: audit ")
+    assert line.endswith("kubectl --namespace outbox exec deploy/relay -- relay sync --retire audit")
+
+
+def test_a_destination_whose_replicas_have_not_started_is_named(hook, database):
+    prepare(database, registered=["billing"], served=[])
+    [line] = hook(database)
+    assert line.startswith("WARNING: billing is registered, but no running replica has it yet")
+
+
+def test_a_database_without_the_tables_is_a_warning(hook, new_database):
+    [line] = hook(new_database)
+    assert line.startswith("WARNING: the destinations could not be checked (UndefinedTable)")
