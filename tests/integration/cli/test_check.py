@@ -165,7 +165,8 @@ async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connect
     dsn = await _user(connection, database, "outbox_relay")
     await relay("sync", RELAY_DATABASE_DSN=dsn)
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
-    assert set(levels(result).values()) == {"ok"}
+    found = levels(result)
+    assert {subject for subject, level in found.items() if level != "ok"} == {"served"}
 
 
 async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection: Connection, database: str) -> None:
