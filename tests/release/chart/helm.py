@@ -5,7 +5,9 @@ import json
 import subprocess
 import sys
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from functools import wraps
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -39,9 +41,29 @@ class Engine(Protocol):
         """What `helm lint --strict` has to say, information apart."""
 
 
+Render = Callable[[Any, Values, Path], list[Manifest]]
+
+
+def _shared(render: Render) -> Callable[..., list[Manifest]]:
+    """Renders the chart once for equal values, and gives each caller a copy. A test may change another chart."""
+    known: dict[str, list[Manifest]] = {}
+
+    @wraps(render)
+    def shared(engine: object, values: Values, where: Path = CHART) -> list[Manifest]:
+        if where != CHART:
+            return render(engine, values, where)
+        key = json.dumps(values, sort_keys=True)
+        if key not in known:
+            known[key] = render(engine, values, where)
+        return deepcopy(known[key])
+
+    return shared
+
+
 class Helm4:
     """`helm-python-sdk`."""
 
+    @_shared
     def render(self, values: Values, where: Path = CHART) -> list[Manifest]:
         """See Engine."""
         try:
@@ -68,6 +90,7 @@ class Helm3:
         self._ask("initialize", {"protocolVersion": "2024-11-05", "capabilities": {}, "clientInfo": client})
         self._send({"method": "notifications/initialized"})
 
+    @_shared
     def render(self, values: Values, where: Path = CHART) -> list[Manifest]:
         """See Engine."""
         place = {"release_name": RELEASE, "namespace": NAMESPACE, "chart": str(where), "kube_version": "1.27.0"}
@@ -102,7 +125,7 @@ class Helm3:
 
 
 def _objects(text: str) -> list[Manifest]:
-    found = [each for each in yaml.safe_load_all(text) if each]
+    found = [each for each in yaml.load_all(text, yaml.CSafeLoader) if each]
     return sorted(found, key=lambda each: (each["kind"], each["metadata"]["name"]))
 
 

@@ -17,6 +17,13 @@ VERSIONS = [f"1.{minor}" for minor in range(27, 38)]
 
 def faults(manifest: Manifest, version: str) -> list[str]:
     """What this version of Kubernetes has against the object, with paths."""
+    return list(_faults(json.dumps(manifest, sort_keys=True), version))
+
+
+@cache
+def _faults(text: str, version: str) -> list[str]:
+    """Most objects are the same in many renders, and are validated once."""
+    manifest = json.loads(text)
     if manifest["apiVersion"].startswith("keda.sh/"):
         return keda.faults(manifest)
     errors = _validator(manifest["apiVersion"], manifest["kind"], version).iter_errors(manifest)
