@@ -32,7 +32,7 @@ LABEL org.opencontainers.image.title="outbox-relay" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.created="$CREATED"
 # The relay does not need pip, and an intruder could use it.
-RUN pip uninstall --yes --quiet --root-user-action ignore pip && rm -rf /usr/local/lib/python3*/ensurepip
+RUN PYTHONDONTWRITEBYTECODE=1 pip uninstall --yes --quiet --root-user-action ignore pip && rm -rf /usr/local/lib/python3*/ensurepip
 # The base image has no bytecode for the standard library, and a read-only container would compile it at every start.
 # The sources never change here, so the bytecode need not depend on their timestamps.
 RUN python -m compileall -q -f --invalidation-mode unchecked-hash -x '/(idlelib|tkinter|turtledemo)/' /usr/local/lib/python3.*/
