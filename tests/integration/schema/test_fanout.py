@@ -1,7 +1,5 @@
 """Which destinations get a job that names none."""
 
-import re
-
 import psycopg
 import pytest
 from psycopg import sql
@@ -138,6 +136,7 @@ BROKEN = {
     " ALTER COLUMN topics DROP DEFAULT, ALTER COLUMN topics TYPE jsonb USING to_jsonb(topics)",
     "it is gone": "DROP TABLE outbox.destination",
     "the owner may not read it": "ALTER FUNCTION outbox.route() OWNER TO outbox_reader;"
+    "GRANT SELECT ON outbox.job_id_seq TO outbox_reader;"
     "GRANT INSERT ON outbox.job TO outbox_reader; REVOKE ALL ON outbox.destination FROM outbox_reader",
 }
 
@@ -288,11 +287,12 @@ async def test_routing_works_with_a_thousand_destinations(connection: Connection
 async def test_the_lookup_of_subscribers_uses_the_index(connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.destination (name, topics)"
-        " SELECT 'd' || n, ARRAY['only.' || n] FROM generate_series(1, 1000) n"
+        " SELECT 'd' || n, ARRAY['only.' || n] FROM generate_series(1, 5000) n"
     )
     await connection.execute("ANALYZE outbox.destination")
-    [[source]] = await rows(connection, "SELECT prosrc FROM pg_proc WHERE proname = 'subscribers'")
-    query = re.search(r"ARRAY\(\s*(SELECT d\.name.*)\);", source, re.DOTALL)
-    assert query is not None
-    plan = await column(connection, f"EXPLAIN {query[1].replace('subscribers.topic', repr('only.77'))}")
-    assert any("destination_topics" in str(line) for line in plan)
+    scans = "SELECT pg_stat_get_xact_numscans('outbox.destination_topics'::regclass)"
+    async with connection.transaction():
+        before = await value(connection, scans)
+        for _ in range(10):
+            await insert(connection, destination=None, topic="only.77")
+        assert await value(connection, scans) - before == 10

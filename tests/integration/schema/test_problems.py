@@ -43,8 +43,8 @@ HINDERS = [
     (f"{RLS}; {ALL}", "producers can only insert what a policy lets them"),
     (f"{RLS}; {EACH}", "producers can only insert what a policy lets them"),
     ("ALTER TABLE outbox.job DISABLE TRIGGER job_route", "ALTER TABLE outbox.job ENABLE TRIGGER job_route"),
-    ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_wake", "trigger job_wake of outbox.job does not fire"),
-    ("ALTER TABLE outbox.job DISABLE TRIGGER USER", "trigger job_normalise of outbox.job does not fire"),
+    ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route", "trigger job_route of outbox.job does not fire"),
+    ("ALTER TABLE outbox.job DISABLE TRIGGER USER", "trigger job_route of outbox.job does not fire"),
     (
         "ALTER DATABASE obstacles SET default_transaction_read_only = on",
         "cannot insert jobs: ALTER DATABASE obstacles RESET default_transaction_read_only",

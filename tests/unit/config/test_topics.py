@@ -46,9 +46,9 @@ async def test_the_rule_for_topics_matches_the_tables(connection: Connection) ->
     cursor = await connection.execute(
         """
         WITH rule AS (
-            SELECT substring(pg_get_triggerdef(oid) FROM '~ ''([^'']+)''') AS pattern,
-                   substring(pg_get_triggerdef(oid) FROM '> ([0-9]+)')::integer AS longest
-              FROM pg_trigger WHERE tgrelid = 'outbox.job'::regclass AND tgname = 'job_topic_is_dotted_words')
+            SELECT substring(prosrc FROM 'NEW.topic !~ ''([^'']+)''') AS pattern,
+                   substring(prosrc FROM 'NEW.topic[)] > ([0-9]+)')::integer AS longest
+              FROM pg_proc WHERE oid = 'outbox.route'::regproc)
         SELECT t, t = '*' OR (topic ~ pattern AND octet_length(topic) <= longest)
           FROM rule, unnest(%s::text[]) AS t, regexp_replace(t, '[.][*]$', '.') AS topic
         """,

@@ -53,14 +53,13 @@ addition AS (
                   FROM pg_attribute a
                  WHERE a.attrelid = o.oid AND a.attname = 'id' AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1]))))
      UNION ALL
-    -- The bits of tgtype are: for each row, BEFORE, INSERT. The relay's own triggers call functions of its schema.
+    -- The bits of tgtype are: for each row, BEFORE, INSERT. The relay's own trigger calls outbox.route.
     SELECT 'own trigger', quote_ident(t.tgname)
       FROM relay_table o
       JOIN pg_trigger t ON t.tgrelid = o.oid
       JOIN pg_proc p ON p.oid = t.tgfoid
      WHERE o.name = 'job' AND t.tgtype & 7 = 7 AND t.tgenabled <> 'D'
-       AND NOT (p.pronamespace = to_regnamespace('outbox')
-                AND p.proname IN ('accept_only_defaults', 'normalise', 'refuse', 'reserve_topics', 'route', 'wake'))
+       AND NOT (p.pronamespace = to_regnamespace('outbox') AND p.proname = 'route')
      UNION ALL
     SELECT 'unlogged', ''
       FROM relay_table o
@@ -116,8 +115,7 @@ SELECT f.kind, f.on_table, f.name, f.stops
         SELECT 'trigger', o.name, t.tgname::text, false
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid
-         WHERE t.tgname IN ('job_accepts_only_defaults', 'job_normalise', 'job_route', 'job_wake', 'attempt_forget')
-           AND t.tgenabled NOT IN ('O', 'A')
+         WHERE t.tgname IN ('job_route', 'attempt_forget') AND t.tgenabled NOT IN ('O', 'A')
          UNION ALL
         SELECT 'read-only', '',
                format('ALTER %%s%%s RESET default_transaction_read_only',

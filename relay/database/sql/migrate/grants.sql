@@ -9,7 +9,7 @@ BEGIN
 
     GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at,
                   priority, max_attempts, traceparent, tracestate),
-          -- The trigger job_accepts_only_defaults refuses every value but the default in these.
+          -- The trigger job_route refuses every value but the default in these.
           INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
                   scheduled_at, reported_at),
           SELECT (id)

@@ -1,0 +1,341 @@
+-- One trigger does all that happens inside a producer's INSERT. It accepts, refuses and routes the same rows.
+--
+-- why:          PostgreSQL parses the WHEN clause of every trigger for each statement. Those of 18 triggers took more
+--               than half of the CPU time of an INSERT
+-- locks:        ACCESS EXCLUSIVE on outbox.job, for as long as the catalog takes; no row is read
+-- old replicas: may run
+-- transaction:  one
+
+-- Everybody may call set_config, unless an administrator has revoked that. Every INSERT would then fail.
+DO $$
+BEGIN
+    IF NOT pg_catalog.has_function_privilege('outbox_producer', 'pg_catalog.set_config(text, text, boolean)', 'EXECUTE') THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = 'producers may not call set_config, which the trigger of outbox.job needs: '
+                      'GRANT EXECUTE ON FUNCTION pg_catalog.set_config TO outbox_producer';
+    END IF;
+END
+$$;
+
+DROP TRIGGER IF EXISTS job_accepts_only_defaults ON outbox.job;
+DROP TRIGGER IF EXISTS job_body_needs_a_content_type ON outbox.job;
+DROP TRIGGER IF EXISTS job_content_type_is_a_header_value ON outbox.job;
+DROP TRIGGER IF EXISTS job_destination_is_a_lower_case_name ON outbox.job;
+DROP TRIGGER IF EXISTS job_entity_key_is_1_to_512_bytes ON outbox.job;
+DROP TRIGGER IF EXISTS job_header_names_are_tokens ON outbox.job;
+DROP TRIGGER IF EXISTS job_header_values_are_visible_ascii ON outbox.job;
+DROP TRIGGER IF EXISTS job_headers_are_an_object_of_strings ON outbox.job;
+DROP TRIGGER IF EXISTS job_headers_are_at_most_8_kib ON outbox.job;
+DROP TRIGGER IF EXISTS job_headers_leave_reserved_names_alone ON outbox.job;
+DROP TRIGGER IF EXISTS job_idempotency_key_is_visible_ascii_without_dot ON outbox.job;
+DROP TRIGGER IF EXISTS job_normalise ON outbox.job;
+DROP TRIGGER IF EXISTS job_payload_is_at_most_1_mib ON outbox.job;
+DROP TRIGGER IF EXISTS job_reserve_topics ON outbox.job;
+DROP TRIGGER IF EXISTS job_run_at_is_finite ON outbox.job;
+DROP TRIGGER IF EXISTS job_topic_is_dotted_words ON outbox.job;
+DROP TRIGGER IF EXISTS job_wake ON outbox.job;
+
+DROP FUNCTION outbox.accept_only_defaults(), outbox.normalise(), outbox.refuse(), outbox.reserve_topics(), outbox.wake();
+
+-- Who gets a job of this topic, by name. `*` does not include the relay's events.
+CREATE OR REPLACE FUNCTION outbox.subscribers(topic text) RETURNS text[]
+    LANGUAGE plpgsql
+    STABLE
+    STRICT
+    SET search_path = pg_catalog, pg_temp
+    -- Somebody's ALTER TABLE of the registry does not hold up business: then the job waits as unrouted.
+    SET lock_timeout = '250ms'
+    -- The relay's sessions switch bitmap scans off, and destination_topics has no other kind.
+    SET enable_bitmapscan = on
+    -- PostgreSQL would otherwise plan the query again for each topic.
+    SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    -- For order.paid these are order.paid, * and order.*.
+    patterns text[] := ARRAY[topic];
+    prefix text := '';
+    word text;
+    names text[];
+BEGIN
+    FOREACH word IN ARRAY string_to_array(left(topic, 255), '.') LOOP
+        patterns := patterns || (prefix || '*');
+        prefix := prefix || word || '.';
+    END LOOP;
+    IF starts_with(topic, 'relay.') THEN
+        IF outbox.is_event_topic(topic) THEN
+            patterns := array_remove(patterns, '*');
+        END IF;
+    END IF;
+    names := ARRAY(SELECT d.name FROM outbox.destination d WHERE d.retired_at IS NULL AND d.topics && patterns);
+    -- A sort costs time even for one row.
+    IF names[2] IS NULL THEN
+        RETURN names;
+    END IF;
+    RETURN ARRAY(SELECT unnest(names) ORDER BY 1);
+END
+$$;
+
+-- Checks a new row, fills in its defaults, routes it and wakes the replicas. Runs as its owner, since a producer may
+-- neither read the registry and the sequence of ids nor write a status.
+--
+-- PL/pgSQL prepares an expression once in each transaction that reaches it, at a cost for each operator in it. So what
+-- few rows need stands behind an IF of its own, and not behind an AND.
+CREATE OR REPLACE FUNCTION outbox.route() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    drawn bigint;
+    chosen text;
+    broken text;
+    subscribers text[];
+    fault text;
+    remedy text;
+    idle bigint;
+BEGIN
+    -- 1. A producer writes only DEFAULT into the relay's columns. The default id is drawn just before the trigger
+    -- fires, so it is the last one that this session has drawn.
+    BEGIN
+        drawn := currval('outbox.job_id_seq');
+    EXCEPTION WHEN object_not_in_prerequisite_state THEN
+        NULL; -- This session has drawn none.
+    END;
+    chosen := CASE
+        WHEN NEW.status IS DISTINCT FROM 'pending' THEN 'status'
+        WHEN NEW.holds_lane IS NOT TRUE THEN 'holds_lane'
+        WHEN NEW.redrive IS NOT FALSE THEN 'redrive'
+        WHEN NEW.attempts IS DISTINCT FROM 0 THEN 'attempts'
+        WHEN NEW.claims IS DISTINCT FROM 0 THEN 'claims'
+        WHEN NEW.locked_until IS NOT NULL THEN 'locked_until'
+        WHEN NEW.finished_at IS NOT NULL THEN 'finished_at'
+        WHEN NEW.locked_by IS NOT NULL THEN 'locked_by'
+        WHEN NEW.created_at IS DISTINCT FROM now() THEN 'created_at'
+        WHEN NEW.scheduled_at IS NOT NULL THEN 'scheduled_at'
+        WHEN NEW.reported_at IS NOT NULL THEN 'reported_at'
+        WHEN (NEW.id = drawn) IS NOT TRUE THEN 'id'
+    END;
+    IF chosen IS NOT NULL THEN
+        IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
+            NULL; -- The owner has the privilege for the whole table, so restores and backfills may set every column.
+        ELSIF chosen = 'id' AND NEW.id < drawn
+              AND EXISTS (SELECT FROM outbox.job j WHERE j.id = drawn AND j.created_at = now()) THEN
+            -- A function among the row's values has inserted a job of its own, after this row's id was drawn.
+            NEW.id := nextval('outbox.job_id_seq');
+        ELSE
+            RAISE EXCEPTION 'permission denied for table job'
+                USING ERRCODE = 'insufficient_privilege', SCHEMA = 'outbox', TABLE = 'job', COLUMN = chosen,
+                      DETAIL = format('Only the relay sets the column "%s".', chosen),
+                      HINT = 'Leave the column out, or write DEFAULT.';
+        END IF;
+    END IF;
+
+    -- 2. ORMs write NULL where they mean the default, a due time in the past means now, and SET LOCAL
+    -- outbox.traceparent applies to all jobs of a transaction. A restored row is older than this transaction and has
+    -- no such NULL, so it stays as it is.
+    IF NEW.run_at IS DISTINCT FROM NEW.created_at OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL
+       OR current_setting('outbox.traceparent', true) <> '' THEN
+        IF NEW.created_at = now() OR NEW.run_at IS NULL OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL THEN
+            NEW.priority := coalesce(NEW.priority, 1);
+            NEW.idempotency_key := coalesce(NEW.idempotency_key, gen_random_uuid()::text);
+            IF NEW.run_at > NEW.created_at THEN
+                NEW.scheduled_at := NEW.run_at;
+            ELSE
+                NEW.run_at := NEW.created_at;
+            END IF;
+            IF NEW.traceparent IS NULL THEN
+                -- A setting that was local to an earlier transaction is empty in this one, not unknown.
+                NEW.traceparent := nullif(current_setting('outbox.traceparent', true), '');
+                IF NEW.traceparent IS NOT NULL THEN
+                    NEW.tracestate := nullif(current_setting('outbox.tracestate', true), '');
+                END IF;
+            END IF;
+        END IF;
+    END IF;
+
+    -- 3. The rules for input. As among constraints, the first broken one in the order of names is reported. A restore
+    -- inserts claimed jobs too, which older versions accepted. Lengths are checked apart from characters, because
+    -- PostgreSQL is slow to match a bound such as {1,255}.
+    IF NEW.claims = 0 THEN
+        broken := CASE
+            WHEN octet_length(NEW.entity_key) > 512 OR NEW.entity_key = ''
+                THEN 'job_entity_key_is_1_to_512_bytes'
+            WHEN octet_length(NEW.idempotency_key) > 255 OR NEW.idempotency_key ~ '^$|[^!-~]|[.,;"\\]'
+                THEN 'job_idempotency_key_is_visible_ascii_without_dot'
+            WHEN octet_length(NEW.payload::text) > 1048576
+                THEN 'job_payload_is_at_most_1_mib'
+            WHEN NOT isfinite(NEW.run_at)
+                THEN 'job_run_at_is_finite'
+            WHEN octet_length(NEW.topic) > 255 OR NEW.topic !~ '^[A-Za-z0-9_][A-Za-z0-9_.:/-]*$'
+                THEN 'job_topic_is_dotted_words'
+        END;
+        IF NEW.destination IS NOT NULL THEN
+            IF octet_length(NEW.destination) > 63 OR NEW.destination !~ '^[a-z0-9][a-z0-9_-]*$' THEN
+                broken := 'job_destination_is_a_lower_case_name';
+            END IF;
+        END IF;
+        IF NEW.body IS NOT NULL OR NEW.content_type IS NOT NULL OR NEW.headers IS NOT NULL THEN
+            broken := least(broken COLLATE "C", CASE
+                WHEN NEW.body IS NOT NULL AND NEW.content_type IS NULL
+                    THEN 'job_body_needs_a_content_type'
+                WHEN octet_length(NEW.content_type) > 255 OR NEW.content_type !~ '^[!-~]([ -~]*[!-~])?$'
+                    THEN 'job_content_type_is_a_header_value'
+                WHEN NEW.headers @? '$.keyvalue().key ? (!(@ like_regex "^[-!#$%&''*+.^_`|~0-9A-Za-z]{1,128}$"))'
+                    THEN 'job_header_names_are_tokens'
+                WHEN NEW.headers @? '$.* ? (!(@ like_regex "^([!-~]([ -~\t]*[!-~])?)?$"))'
+                    THEN 'job_header_values_are_visible_ascii'
+                WHEN jsonb_typeof(NEW.headers) <> 'object' OR NEW.headers @? 'strict $.* ? (@.type() != "string")'
+                    THEN 'job_headers_are_an_object_of_strings'
+                WHEN octet_length(NEW.headers::text) > 8192
+                    THEN 'job_headers_are_at_most_8_kib'
+                WHEN NEW.headers @? '$.keyvalue().key ? (@ like_regex "^(host|content-length|content-type|user-agent|idempotency-key|webhook-.*|traceparent|tracestate|relay-.*|connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|expect)$" flag "i")'
+                    THEN 'job_headers_leave_reserved_names_alone'
+                WHEN octet_length(NEW.body) > 1048576
+                    THEN 'job_payload_is_at_most_1_mib'
+            END);
+        END IF;
+    END IF;
+    -- Only the owner inserts the relay's events. This rule ranks before the last two of those above.
+    IF starts_with(NEW.topic, 'relay.') THEN
+        IF outbox.is_event_topic(NEW.topic)
+           AND (broken IS NULL OR broken IN ('job_run_at_is_finite', 'job_topic_is_dotted_words'))
+           AND NOT pg_has_role(current_setting('outbox.inserter'),
+                               (SELECT c.relowner FROM pg_class c WHERE c.oid = TG_RELID), 'USAGE') THEN
+            RAISE EXCEPTION 'new row for relation "job" violates check constraint "job_topic_does_not_begin_with_relay"'
+                USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job',
+                      CONSTRAINT = 'job_topic_does_not_begin_with_relay',
+                      DETAIL = format('The topic "%s" is reserved for events of the relay.', NEW.topic);
+        END IF;
+    END IF;
+    IF broken IS NOT NULL THEN
+        RAISE EXCEPTION 'new row for relation "job" violates check constraint "%"', broken
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken;
+    END IF;
+
+    -- 4. Fan-out: the row becomes the first subscriber's job, so that RETURNING answers; the others get copies.
+    IF NEW.destination IS NULL THEN
+        -- A restored row without a destination is unrouted or discarded.
+        IF NEW.status IS DISTINCT FROM 'pending' THEN
+            RETURN NEW;
+        END IF;
+        -- Only the look-ups are guarded. A handler round the INSERT as well would use a transaction id for each row.
+        BEGIN
+            IF NOT (NEW.entity_key IS NOT NULL AND pg_relation_size('outbox.routing_failure') > 0
+                    AND outbox.awaits_routing(NEW.entity_key)) THEN
+                subscribers := outbox.subscribers(NEW.topic);
+            END IF;
+        EXCEPTION WHEN OTHERS THEN
+            fault := SQLERRM;
+        END;
+        NEW.destination := subscribers[1];
+
+        IF NEW.destination IS NULL THEN
+            -- Without even an empty list of subscribers, the job has to be routed later.
+            IF subscribers IS NULL THEN
+                BEGIN
+                    INSERT INTO outbox.routing_failure (job_id, entity_key) VALUES (NEW.id, NEW.entity_key)
+                        ON CONFLICT (job_id) DO NOTHING;
+                    remedy := 'a replica routes it';
+                EXCEPTION WHEN OTHERS THEN
+                    fault := coalesce(fault, SQLERRM);
+                    remedy := 'you run `relay route`';
+                END;
+                IF fault IS NOT NULL THEN
+                    RAISE WARNING 'outbox: routing of topic "%" failed, the job waits as unrouted until %: %',
+                        NEW.topic, remedy, fault;
+                END IF;
+            END IF;
+            NEW.status := 'unrouted';
+            RETURN NEW;
+        ELSIF subscribers[2] IS NOT NULL THEN
+            INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, run_at, scheduled_at, priority,
+                                    max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+            SELECT unnest(subscribers[2:]), NEW.topic, NEW.entity_key, NEW.idempotency_key, NEW.run_at,
+                   NEW.scheduled_at, NEW.priority, NEW.max_attempts, NEW.content_type, NEW.traceparent, NEW.tracestate,
+                   NEW.headers, NEW.payload, NEW.body;
+        END IF;
+    END IF;
+
+    -- 5. Wakes idle replicas for a job that is due before their next poll. The flag holds the second in which one was
+    -- last seen, or 0; replicas of schema 9 write 1. Without a destination as payload, a replica looks when the next job
+    -- becomes due.
+    idle := pg_sequence_last_value('outbox.idle');
+    IF idle > 0 THEN
+        IF (idle = 1 OR abs(idle - date_part('epoch', clock_timestamp())) < 15)
+           AND date_part('epoch', NEW.run_at) < date_part('epoch', clock_timestamp()) + 6 THEN
+            PERFORM pg_notify('outbox', CASE WHEN NEW.run_at <= NEW.created_at THEN NEW.destination ELSE '' END);
+        END IF;
+    END IF;
+    RETURN NEW;
+END
+$$;
+
+-- The function runs as its owner, so it cannot see who inserts. The WHEN clause is always true and tells it: PostgreSQL
+-- evaluates the clause as the inserting role, just before each call, so that role cannot put another name in between.
+--
+-- The trigger and its function keep their names, by which `relay check` of older versions recognises them.
+CREATE OR REPLACE TRIGGER job_route BEFORE INSERT ON outbox.job
+    FOR EACH ROW
+    WHEN (pg_catalog.set_config('outbox.inserter', current_user, true) IS NOT NULL)
+    EXECUTE FUNCTION outbox.route();
+
+-- Returns true, or raises check_violation with the name of the first broken rule. As in a CHECK, NULL breaks no rule.
+-- It takes columns and not the row, since PostgreSQL would copy the row together with its payload.
+CREATE OR REPLACE FUNCTION outbox.check_job(
+    status text, holds_lane boolean, attempts integer, claims integer, run_at timestamptz, locked_until timestamptz,
+    finished_at timestamptz, locked_by text, priority smallint, max_attempts integer, created_at timestamptz,
+    scheduled_at timestamptz, destination text, entity_key text, payloads integer
+) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    broken text;
+BEGIN
+    -- A usual new job breaks no rule, and this test is much shorter than the rules. Running and finished jobs skip it.
+    IF locked_until IS NULL AND finished_at IS NULL THEN
+        IF status = 'pending' AND holds_lane AND attempts = 0 AND claims = 0 AND payloads = 1
+           AND priority = ANY ('{0,1,2,3}') AND run_at = created_at AND isfinite(run_at) AND destination IS NOT NULL
+           AND max_attempts IS NULL AND scheduled_at IS NULL AND locked_by IS NULL THEN
+            RETURN true;
+        END IF;
+    END IF;
+    broken := CASE
+        WHEN attempts NOT BETWEEN 0 AND claims
+            THEN 'job_attempts_within_claims'
+        WHEN status = 'blocked' AND entity_key IS NULL
+            THEN 'job_blocked_has_an_entity'
+        WHEN (status IN ('done', 'dead', 'discarded')) <> (finished_at IS NOT NULL)
+            THEN 'job_finished_has_a_time'
+        WHEN CASE WHEN status IN ('done', 'discarded') THEN holds_lane
+                  WHEN status = 'dead' THEN holds_lane AND entity_key IS NULL
+                  ELSE NOT holds_lane END
+            THEN 'job_holds_lane_until_finished'
+        WHEN max_attempts NOT BETWEEN 1 AND 1000
+            THEN 'job_max_attempts_is_1_to_1000'
+        WHEN claims = 0 AND payloads <> 1
+            THEN 'job_needs_exactly_one_of_payload_and_body'
+        WHEN priority NOT BETWEEN 0 AND 3
+            THEN 'job_priority_is_0_to_3'
+        WHEN (status = 'running') <> (locked_until IS NOT NULL)
+             OR CASE status WHEN 'running' THEN locked_by IS NULL
+                            WHEN 'done' THEN octet_length(locked_by) <> 3
+                            ELSE locked_by IS NOT NULL END
+            THEN 'job_running_has_a_lease'
+        WHEN status = 'running' AND claims = 0
+            THEN 'job_running_was_claimed'
+        WHEN status NOT IN ('pending', 'running', 'blocked', 'done', 'dead', 'discarded', 'unrouted')
+            THEN 'job_status_is_known'
+        WHEN NOT (isfinite(created_at) AND isfinite(scheduled_at) AND isfinite(run_at) AND isfinite(locked_until)
+                  AND isfinite(finished_at))
+            THEN 'job_times_are_finite'
+        WHEN CASE WHEN destination IS NULL THEN status NOT IN ('unrouted', 'discarded') ELSE status = 'unrouted' END
+            THEN 'job_without_destination_is_unrouted'
+    END;
+    IF broken IS NOT NULL THEN
+        RAISE EXCEPTION 'new row for relation "job" violates check constraint "%"', broken
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken;
+    END IF;
+    RETURN true;
+END
+$$;
