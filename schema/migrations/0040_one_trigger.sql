@@ -94,13 +94,7 @@ DECLARE
     remedy text;
     idle bigint;
 BEGIN
-    -- 1. A producer writes only DEFAULT into the relay's columns. The default id is drawn just before the trigger
-    -- fires, so it is the last one that this session has drawn.
-    BEGIN
-        drawn := currval('outbox.job_id_seq');
-    EXCEPTION WHEN object_not_in_prerequisite_state THEN
-        NULL; -- This session has drawn none.
-    END;
+    -- 1. A producer writes only DEFAULT into the relay's columns.
     chosen := CASE
         WHEN NEW.status IS DISTINCT FROM 'pending' THEN 'status'
         WHEN NEW.holds_lane IS NOT TRUE THEN 'holds_lane'
@@ -113,16 +107,24 @@ BEGIN
         WHEN NEW.created_at IS DISTINCT FROM now() THEN 'created_at'
         WHEN NEW.scheduled_at IS NOT NULL THEN 'scheduled_at'
         WHEN NEW.reported_at IS NOT NULL THEN 'reported_at'
-        WHEN (NEW.id = drawn) IS NOT TRUE THEN 'id'
     END;
-    IF chosen IS NOT NULL THEN
+    IF chosen IS NULL THEN
+        -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.
+        BEGIN
+            drawn := currval('outbox.job_id_seq');
+        EXCEPTION WHEN object_not_in_prerequisite_state THEN
+            NULL; -- This session has drawn none.
+        END;
+    END IF;
+    -- `drawn` is null if another column was chosen.
+    IF (NEW.id = drawn) IS NOT TRUE THEN
         IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
             NULL; -- The owner has the privilege for the whole table, so restores and backfills may set every column.
-        ELSIF chosen = 'id' AND NEW.id < drawn
-              AND EXISTS (SELECT FROM outbox.job j WHERE j.id = drawn AND j.created_at = now()) THEN
+        ELSIF NEW.id < drawn AND EXISTS (SELECT FROM outbox.job j WHERE j.id = drawn AND j.created_at = now()) THEN
             -- A function among the row's values has inserted a job of its own, after this row's id was drawn.
             NEW.id := nextval('outbox.job_id_seq');
         ELSE
+            chosen := coalesce(chosen, 'id');
             RAISE EXCEPTION 'permission denied for table job'
                 USING ERRCODE = 'insufficient_privilege', SCHEMA = 'outbox', TABLE = 'job', COLUMN = chosen,
                       DETAIL = format('Only the relay sets the column "%s".', chosen),
@@ -155,12 +157,13 @@ BEGIN
 
     -- 3. The rules for input. As among constraints, the first broken one in the order of names is reported. A restore
     -- inserts claimed jobs too, which older versions accepted. Lengths are checked apart from characters, because
-    -- PostgreSQL is slow to match a bound such as {1,255}.
+    -- PostgreSQL is slow to match a bound such as {1,255}. Patterns with a backslash are in dollar quotes, because
+    -- the producer's session parses them, whatever its standard_conforming_strings.
     IF NEW.claims = 0 THEN
         broken := CASE
             WHEN octet_length(NEW.entity_key) > 512 OR NEW.entity_key = ''
                 THEN 'job_entity_key_is_1_to_512_bytes'
-            WHEN octet_length(NEW.idempotency_key) > 255 OR NEW.idempotency_key ~ '^$|[^!-~]|[.,;"\\]'
+            WHEN octet_length(NEW.idempotency_key) > 255 OR NEW.idempotency_key ~ $re$^$|[^!-~]|[.,;"\\]$re$
                 THEN 'job_idempotency_key_is_visible_ascii_without_dot'
             WHEN octet_length(NEW.payload::text) > 1048576
                 THEN 'job_payload_is_at_most_1_mib'
@@ -182,7 +185,7 @@ BEGIN
                     THEN 'job_content_type_is_a_header_value'
                 WHEN NEW.headers @? '$.keyvalue().key ? (!(@ like_regex "^[-!#$%&''*+.^_`|~0-9A-Za-z]{1,128}$"))'
                     THEN 'job_header_names_are_tokens'
-                WHEN NEW.headers @? '$.* ? (!(@ like_regex "^([!-~]([ -~\t]*[!-~])?)?$"))'
+                WHEN NEW.headers @? $path$ $.* ? (!(@ like_regex "^([!-~]([ -~\t]*[!-~])?)?$"))$path$
                     THEN 'job_header_values_are_visible_ascii'
                 WHEN jsonb_typeof(NEW.headers) <> 'object' OR NEW.headers @? 'strict $.* ? (@.type() != "string")'
                     THEN 'job_headers_are_an_object_of_strings'
