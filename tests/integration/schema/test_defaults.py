@@ -80,3 +80,19 @@ async def test_a_value_may_come_from_a_function_that_inserts_a_job(connection, p
 async def test_the_owner_restores_jobs_with_their_ids(connection):
     await connection.execute(WITH_ID, [1000])
     assert await value(connection, "SELECT id FROM outbox.job") == 1000
+
+
+@pytest.mark.parametrize(
+    ("values", "error"),
+    [("'x', true", errors.InsufficientPrivilege), ("'relay.job.dead', false", errors.CheckViolation)],
+    ids=["a column of the relay", "a reserved topic"],
+)
+async def test_a_producer_stays_one_after_copies_and_whatever_it_sets(connection, producer, values, error):
+    await subscribe(connection, "one", "*")
+    await subscribe(connection, "two", "*")
+    with pytest.raises(error):
+        await producer.execute(
+            "INSERT INTO outbox.job (topic, redrive, payload)"  # noqa: S608
+            " SELECT v.topic, v.redrive, to_json(set_config('outbox.inserter', 'postgres', false))"
+            f"  FROM (VALUES ('x', false), ({values})) AS v (topic, redrive)"
+        )

@@ -230,3 +230,10 @@ async def test_a_refused_row_fails_its_transaction(producer: Connection) -> None
     with pytest.raises(errors.CheckViolation):
         await two_rows()
     assert await rows(producer, "SELECT id FROM outbox.job") == []
+
+
+async def test_the_rules_hold_without_standard_conforming_strings(producer: Connection) -> None:
+    await producer.execute("SET standard_conforming_strings = off")
+    await insert(producer, idempotency_key="a]t", headers='{"X-A": "a\\tb"}')
+    with pytest.raises(errors.CheckViolation):
+        await insert(producer, idempotency_key="a\\b")
