@@ -35,7 +35,9 @@ DROP TRIGGER IF EXISTS job_run_at_is_finite ON outbox.job;
 DROP TRIGGER IF EXISTS job_topic_is_dotted_words ON outbox.job;
 DROP TRIGGER IF EXISTS job_wake ON outbox.job;
 
-DROP FUNCTION outbox.accept_only_defaults(), outbox.normalise(), outbox.refuse(), outbox.reserve_topics(), outbox.wake();
+-- Only these triggers called them.
+-- squawk-ignore ban-drop-function
+DROP FUNCTION outbox.accept_only_defaults, outbox.normalise, outbox.refuse, outbox.reserve_topics, outbox.wake;
 
 -- Who gets a job of this topic, by name. `*` does not include the relay's events.
 CREATE OR REPLACE FUNCTION outbox.subscribers(topic text) RETURNS text[]
