@@ -62,9 +62,11 @@ class _Commands(click.Group):
 @click.group(cls=_Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
 @click.version_option(__version__, prog_name="relay")
 @click.option(
-    "--config", "-c", type=click.Path(path_type=Path),
+    "--config",
+    "-c",
+    type=click.Path(path_type=Path),
     help=_CONFIG,
-)  # fmt: skip
+)
 @click.pass_context
 def main(context: click.Context, config: Path | None) -> None:
     """Deliver jobs from PostgreSQL to webhooks: signed, retried, in order for each entity.

@@ -134,9 +134,12 @@ async def ping(
 @click.command()
 @destination_argument
 @click.option(
-    "--why", default="paused by an operator", show_default=True, callback=not_blank,
+    "--why",
+    default="paused by an operator",
+    show_default=True,
+    callback=not_blank,
     help="The reason, shown by `relay status`.",
-)  # fmt: skip
+)
 @click.option("--for", "for_s", metavar="DURATION", callback=duration, help="End the pause after 30m, 2h, 7d …")
 @all_of(dry_run_option, by_option)
 @async_command

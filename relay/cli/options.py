@@ -67,9 +67,13 @@ error_option = click.option(
 )
 dry_run_option = click.option("--dry-run", is_flag=True, help="Report what would change, and change nothing.")
 by_option = click.option(
-    "--by", metavar="NAME", default=actor, show_default="USER@HOST", callback=not_blank,
+    "--by",
+    metavar="NAME",
+    default=actor,
+    show_default="USER@HOST",
+    callback=not_blank,
     help="The name recorded for this change.",
-)  # fmt: skip
+)
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 why_option = click.option("--why", metavar="TEXT", help="The reason, recorded by `relay operations`.")
 json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
@@ -78,9 +82,11 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print one JS
 def since_option(event: str) -> Option:
     """The option --since, which bounds the time of `event`."""
     return click.option(
-        "--since", metavar="TIME", callback=_time,
+        "--since",
+        metavar="TIME",
+        callback=_time,
         help=f"{event} since TIME: ISO 8601 (UTC by default), or an age such as 2h.",
-    )  # fmt: skip
+    )
 
 
 def filter_options(event: str) -> tuple[Option, ...]:

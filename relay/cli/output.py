@@ -117,9 +117,12 @@ def _facts(job: JobState) -> list[tuple[str, object]]:
 
 def _moment_row(each: Moment) -> tuple[str, ...]:
     return (
-        f"  {instant(each.at) if each.at else 'now'}", "-" if each.duration_s is None else f"{each.duration_s:.3f}s",
-        escaped(each.replica or "-"), each.trace_id or "-", escaped(each.event),
-    )  # fmt: skip
+        f"  {instant(each.at) if each.at else 'now'}",
+        "-" if each.duration_s is None else f"{each.duration_s:.3f}s",
+        escaped(each.replica or "-"),
+        each.trace_id or "-",
+        escaped(each.event),
+    )
 
 
 def _responses(failures: Sequence[FailedAttempt]) -> list[str]:
@@ -139,10 +142,18 @@ def jobs_text(jobs: Sequence[ListedJob]) -> str:
     """The table of `relay job list`."""
     head = ("ID", "STATUS", "DESTINATION", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "ERROR")
     rows = [
-        (str(each.id), each.status, each.destination or "-", each.topic, escaped(each.entity_key or "-"),
-         str(each.attempts), instant(each.created_at), escaped(each.error or "-"))
+        (
+            str(each.id),
+            each.status,
+            each.destination or "-",
+            each.topic,
+            escaped(each.entity_key or "-"),
+            str(each.attempts),
+            instant(each.created_at),
+            escaped(each.error or "-"),
+        )
         for each in jobs
-    ]  # fmt: skip
+    ]
     return "\n".join(table([head, *rows])) if jobs else "no job matches"
 
 
@@ -157,9 +168,15 @@ def dead_letters_text(jobs: Sequence[JobSummary], *, limit: int) -> str:
 def _dead_letter_row(job: JobSummary) -> tuple[str, ...]:
     behind = "-" if job.behind is None else capped(job.behind, BEHIND_CAP)
     return (
-        str(job.id), job.destination or "-", job.topic, escaped(job.entity_key or "-"),
-        instant(job.finished_at), str(job.attempts), behind, escaped(job.error or "-"),
-    )  # fmt: skip
+        str(job.id),
+        job.destination or "-",
+        job.topic,
+        escaped(job.entity_key or "-"),
+        instant(job.finished_at),
+        str(job.attempts),
+        behind,
+        escaped(job.error or "-"),
+    )
 
 
 def dead_letter_text(dead_letter: DeadLetterDetails) -> str:
@@ -201,9 +218,13 @@ def operations_text(operations: Sequence[Operation]) -> str:
 def _operation_row(each: Operation) -> tuple[str, ...]:
     detail = ", ".join(f"{name}: {value}" for name, value in sorted(each.detail.items()) if value is not False)
     return (
-        instant(each.at), escaped(each.actor), each.verb, each.destination or "-",
-        "-" if each.job_id is None else str(each.job_id), escaped(detail),
-    )  # fmt: skip
+        instant(each.at),
+        escaped(each.actor),
+        each.verb,
+        each.destination or "-",
+        "-" if each.job_id is None else str(each.job_id),
+        escaped(detail),
+    )
 
 
 def attempt_text(each: EndedAttempt) -> str:

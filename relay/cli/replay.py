@@ -34,9 +34,13 @@ _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, 2**63 - 1
 @all_of(*filter_options("Delivered"))
 @click.option("--limit", type=click.IntRange(min=1), help="Select at most this many jobs, the oldest deliveries first.")
 @click.option(
-    "--rate", "rate_per_s", type=click.FloatRange(0.01, 100_000), default=RATE_PER_S, show_default=True,
+    "--rate",
+    "rate_per_s",
+    type=click.FloatRange(0.01, 100_000),
+    default=RATE_PER_S,
+    show_default=True,
     help="Send about this many jobs per second.",
-)  # fmt: skip
+)
 @all_of(dry_run_option, yes_option, by_option, why_option, json_option)
 @click.pass_context
 def replay(context: click.Context, /, **options: Any) -> None:

@@ -29,8 +29,17 @@ def replays_text(replays: Sequence[Replay]) -> str:
     """The table of `relay replay list`."""
     head = ("ID", "DESTINATION", "STATE", "JOBS", "DELIVERED", "DEAD", "STARTED", "WHO", "WHY")
     rows = [
-        (str(each.id), each.destination, each.state, str(each.jobs), str(each.delivered), str(each.dead),
-         instant(each.started_at), escaped(each.actor), escaped(each.why or "-"))
+        (
+            str(each.id),
+            each.destination,
+            each.state,
+            str(each.jobs),
+            str(each.delivered),
+            str(each.dead),
+            instant(each.started_at),
+            escaped(each.actor),
+            escaped(each.why or "-"),
+        )
         for each in replays
-    ]  # fmt: skip
+    ]
     return "\n".join(table([head, *rows])) if replays else "no replay"

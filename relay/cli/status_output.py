@@ -80,7 +80,7 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
 def _traffic_text(traffic: Traffic | None) -> str:
     if traffic is None:
         return "no attempt"
-    success, median, slowest = _traffic_cells(traffic)[1:]
+    _attempts, success, median, slowest = _traffic_cells(traffic)
     return f"{counted(traffic.attempts, 'attempt')}: {success} successful, median {median}, 99 % within {slowest}"
 
 
@@ -103,7 +103,14 @@ def _lane_row(lane: WaitingLane, cap: int) -> tuple[str, ...]:
 def _status_row(each: DestinationStatus, cap: int) -> tuple[str, ...]:
     oldest = "-" if each.oldest_due_age_s is None else duration(each.oldest_due_age_s)
     return (
-        each.name, capped(each.due, cap), oldest, capped(each.later, cap), capped(each.running, cap),
-        capped(each.blocked, 0 if each.blocked_more else cap), capped(each.dead, cap),
-        capped(each.standing_lanes, cap), f"{each.done_per_s:.1f}", escaped(each.remark or ""),
-    )  # fmt: skip
+        each.name,
+        capped(each.due, cap),
+        oldest,
+        capped(each.later, cap),
+        capped(each.running, cap),
+        capped(each.blocked, 0 if each.blocked_more else cap),
+        capped(each.dead, cap),
+        capped(each.standing_lanes, cap),
+        f"{each.done_per_s:.1f}",
+        escaped(each.remark or ""),
+    )

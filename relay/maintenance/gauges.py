@@ -138,8 +138,12 @@ async def _take(transaction: Transaction) -> list[Gauge]:
 
 def _backlog(gauges: Sequence[Gauge]) -> dict[str, Counter[str]]:
     """Returns the columns `backlog` and `dead` of outbox.traffic for each destination that has waiting or dead jobs."""
-    columns = {**dict.fromkeys(("relay.backlog.due", "relay.backlog.later", "relay.backlog.blocked"), "backlog"),
-               "relay.dead.letters": "dead"}  # fmt: skip
+    columns = {
+        "relay.backlog.due": "backlog",
+        "relay.backlog.later": "backlog",
+        "relay.backlog.blocked": "backlog",
+        "relay.dead.letters": "dead",
+    }
     found: dict[str, Counter[str]] = {}
     for each in gauges:
         if each.name in columns:

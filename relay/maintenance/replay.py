@@ -132,10 +132,16 @@ class Replayer:
     async def _collect(self, transaction: Transaction, replay: _Replay) -> dict[str, object]:
         """Adds the next delivered jobs to the replay; returns the progress."""
         parameters = {
-            "replay_id": replay.id, "destination": replay.destination, "topic": replay.topic,
-            "entity_key": replay.entity_key, "refused": replay.refused, "after": replay.collected_up_to,
-            "until": replay.until, "left": replay.left, "width": _SCANNED_AT_ONCE,
-        }  # fmt: skip
+            "replay_id": replay.id,
+            "destination": replay.destination,
+            "topic": replay.topic,
+            "entity_key": replay.entity_key,
+            "refused": replay.refused,
+            "after": replay.collected_up_to,
+            "until": replay.until,
+            "left": replay.left,
+            "width": _SCANNED_AT_ONCE,
+        }
         *added, (_, _, _, up_to, scanned) = await transaction.fetch("replay_scan", parameters)
         jobs = sum(count for _, count, *_ in added)
         return {"jobs": jobs, "collected_up_to": up_to, "collected": scanned < _SCANNED_AT_ONCE or jobs == replay.left}
@@ -144,9 +150,13 @@ class Replayer:
         """Removes ended jobs from the replay, and finds those that a stopped one has to restore."""
         entity_key, job_id = self._closed_up_to.pop(replay.id, _START)
         parameters = {
-            "id": replay.id, "stopping": replay.stopping, "after_due": not replay.stopping,
-            "after_entity_key": entity_key, "after_id": job_id, "width": _CLOSED_AT_ONCE,
-        }  # fmt: skip
+            "id": replay.id,
+            "stopping": replay.stopping,
+            "after_due": not replay.stopping,
+            "after_entity_key": entity_key,
+            "after_id": job_id,
+            "width": _CLOSED_AT_ONCE,
+        }
         [(delivered, dead, keys, ids, found, *last, held_ids)] = await transaction.fetch("replay_close", parameters)
         more = found == _CLOSED_AT_ONCE
         if more and not replay.stopping:
@@ -158,9 +168,12 @@ class Replayer:
     async def _make_due(self, transaction: Transaction, replay: _Replay) -> tuple[datetime, _Step]:
         """Makes the next jobs due. Returns the time up to which jobs are scheduled."""
         parameters = {
-            "id": replay.id, "rate_per_s": replay.rate_per_s, "ahead_s": max(0.0, replay.ahead_s), "hold_s": _HOLD_S,
+            "id": replay.id,
+            "rate_per_s": replay.rate_per_s,
+            "ahead_s": max(0.0, replay.ahead_s),
+            "hold_s": _HOLD_S,
             "width": max(1, min(_DUE_AT_ONCE, round(replay.rate_per_s * _AHEAD_S))),
-        }  # fmt: skip
+        }
         [(jobs, held_ids, due_up_to)] = await transaction.fetch("replay_due", parameters)
         await transaction.fetch("wake", _SCOUT)
         return due_up_to, _Step(busy=jobs > 0, held_ids=held_ids)
@@ -183,9 +196,10 @@ class Replayer:
         async def restore(some: Sequence[_Waiting], *, patient: bool) -> Sequence[None]:
             touched = {(replay.destination, each.entity_key) for each in some if each.entity_key}
             parameters = {
-                "replay_id": replay.id, "entity_keys": [each.entity_key for each in some],
+                "replay_id": replay.id,
+                "entity_keys": [each.entity_key for each in some],
                 "ids": [each.id for each in some],
-            }  # fmt: skip
+            }
             async with lanes.locked(self._database, touched, patient=patient) as transaction:
                 await transaction.fetch("replay_restore", parameters)
             return ()

@@ -14,8 +14,15 @@ from relay.operator.payloads import matching_payloads
 from relay.rules.times import EARLIEST, LATEST, TimeRange
 
 # The statuses of outbox.job, and the index that finds their jobs. Jobs in the others are found by id.
-STATUSES = {"pending": "due", "running": "running", "blocked": "lanes", "done": "newest", "dead": "dead",
-            "discarded": "newest", "unrouted": "unrouted"}  # fmt: skip
+STATUSES = {
+    "pending": "due",
+    "running": "running",
+    "blocked": "lanes",
+    "done": "newest",
+    "dead": "dead",
+    "discarded": "newest",
+    "unrouted": "unrouted",
+}
 SORTS = ("newest", "oldest")
 # How many jobs one page scans. A filter by error reads the last attempt of each.
 WIDTH = 10_000
@@ -91,11 +98,18 @@ async def list_jobs(
     elif selection.ids:
         walk, ids = "ids", list(selection.ids)
     scan = {
-        **selection.filters, "since": since, "until": until, "error": selection.error, "status": status,
-        "by_end": False, "walk": walk, "ids": ids, "most": PAYLOADS if payload else most,
+        **selection.filters,
+        "since": since,
+        "until": until,
+        "error": selection.error,
+        "status": status,
+        "by_end": False,
+        "walk": walk,
+        "ids": ids,
+        "most": PAYLOADS if payload else most,
         "width": _WIDTH_WITH_ERRORS if selection.error else WIDTH,
         **(after or await _start(database, selection, walk, since, until))._asdict(),
-    }  # fmt: skip
+    }
     [rows] = await database.transact(("jobs", scan))
     candidates = [job_id for job_id, *_, matches, _, _, _, _ in rows if matches]
     accepted = await matching_payloads(database, candidates, payload) if payload else set(candidates)

@@ -109,6 +109,14 @@ def _find(destinations: Iterable[Destination], name: str) -> Destination:
 def _job(destination: str) -> Job:
     body = json.dumps({"type": TOPIC, "destination": destination}).encode()
     return Job(
-        id=0, destination=destination, topic=TOPIC, entity_key=None, idempotency_key=str(uuid.uuid4()),
-        content_type="application/json", body=body, headers={}, attempts=1, claims=1,
-    )  # fmt: skip
+        id=0,
+        destination=destination,
+        topic=TOPIC,
+        entity_key=None,
+        idempotency_key=str(uuid.uuid4()),
+        content_type="application/json",
+        body=body,
+        headers={},
+        attempts=1,
+        claims=1,
+    )

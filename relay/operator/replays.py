@@ -127,10 +127,17 @@ class Replays:
     async def start(self, plan: Plan, selection: Selection, *, rate_per_s: float, why: str | None) -> Replay:
         """Starts the replay of a plan. Raises RelayError if another one of this destination runs, or a backfill."""
         parameters = {
-            "destination": plan.destination, "topic": selection.topic, "entity_key": selection.entity_key,
-            "since": plan.first_at, "until": plan.last_at, "job_limit": selection.limit, "rate_per_s": rate_per_s,
-            "refused": list(plan.refused), "actor": self._actor, "why": why,
-        }  # fmt: skip
+            "destination": plan.destination,
+            "topic": selection.topic,
+            "entity_key": selection.entity_key,
+            "since": plan.first_at,
+            "until": plan.last_at,
+            "job_limit": selection.limit,
+            "rate_per_s": rate_per_s,
+            "refused": list(plan.refused),
+            "actor": self._actor,
+            "why": why,
+        }
         started, _ = await self._database.transact(("replay_start", parameters), ("wake", _REPLAY))
         if not started:
             raise RelayError(
@@ -166,9 +173,14 @@ class Replays:
         """Scans the range in short statements, and counts the matching jobs."""
         counts: Counter[str] = Counter()
         scan: Parameters = {
-            "replay_id": None, "destination": plan.destination, "topic": selection.topic, "refused": [],
-            "entity_key": selection.entity_key, "until": until, "width": _WIDTH,
-        }  # fmt: skip
+            "replay_id": None,
+            "destination": plan.destination,
+            "topic": selection.topic,
+            "refused": [],
+            "entity_key": selection.entity_key,
+            "until": until,
+            "width": _WIDTH,
+        }
         after, scanned, left = since - timedelta(microseconds=1), _WIDTH, selection.limit
         while scanned >= _WIDTH and left != 0:
             [rows] = await self._database.transact(("replay_scan", {**scan, "after": after, "left": left}))

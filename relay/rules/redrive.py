@@ -22,8 +22,12 @@ from relay.model.delivery import JobStatus
 from relay.rules.text import counted
 
 _DONE = {
-    "redrive": "redriven", "discard": "discarded", "cancel": "cancelled", "retry": "retried", "erase": "erased",
-}  # fmt: skip
+    "redrive": "redriven",
+    "discard": "discarded",
+    "cancel": "cancelled",
+    "retry": "retried",
+    "erase": "erased",
+}
 # The statuses in which many jobs can be cancelled at once.
 CANCELLABLE = ["pending", "blocked", "unrouted"]
 

@@ -124,9 +124,8 @@ def sqlalchemy(event: Event, *, drop_older: bool = False) -> "tuple[TextClause, 
 
     statement, values = _insert(event, drop_older=drop_older)
     names = ("key", "entity_key", "sequence", "redrive")
-    return text(statement.format(":key", ":entity_key", ":sequence", ":redrive")), dict(
-        zip(names, values, strict=False)
-    )
+    clause = text(statement.format(":key", ":entity_key", ":sequence", ":redrive"))
+    return clause, dict(zip(names, values, strict=False))
 
 
 def _insert(event: Event, *, drop_older: bool) -> tuple[LiteralString, list[object]]:

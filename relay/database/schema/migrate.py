@@ -59,7 +59,7 @@ async def migrate(
     connect = functools.partial(_connect, dsn)
     async with await connect() as guard, await connect() as worker:
         ours = (guard.info.backend_pid, worker.info.backend_pid)
-        async with blockers_reported(tell, connect, pid=ours[1], ours=ours):
+        async with blockers_reported(tell, connect, pid=worker.info.backend_pid, ours=ours):
             while True:
                 # A new transaction for each try, since CREATE INDEX CONCURRENTLY waits for every older one.
                 async with guard.transaction():
@@ -85,7 +85,8 @@ async def _upgrade(worker: AsyncConnection, wanted: tuple[Migration, ...], tell:
             await worker.execute(CREATE_SCHEMA)
         await _apply_all(worker, missing, tell)
     # Only the grants of this version's schema are known.
-    same = (await _compare(worker, migrations()))[0].verdict == "same"
+    comparison, _ = await _compare(worker, migrations())
+    same = comparison.verdict == "same"
     if not (same and await restore_grants(worker, tell)) and not missing:
         tell("nothing to do")
     return [m.name for m in missing]

@@ -20,10 +20,10 @@ def page_routes(service: AdminService, guard: Guard, templating: Templating) -> 
     """Returns the routes of the pages, below /admin."""
     pages = ChangePages(service, guard, templating)
     routes = [guard.get("/route", pages.preview_route, "admin", ("topic",)), guard.post("/route", pages.route)]
-    for verb, (path, *_) in CHANGES.items():
+    for verb, change in CHANGES.items():
         routes += [
-            guard.get(path, partial(pages.preview, verb), "admin", _parameters(verb)),
-            guard.post(path, partial(pages.change, verb)),
+            guard.get(change.path, partial(pages.preview, verb), "admin", _parameters(verb)),
+            guard.post(change.path, partial(pages.change, verb)),
         ]
     return routes
 

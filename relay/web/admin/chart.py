@@ -61,9 +61,13 @@ def _bar(place: int, width: float, each: Step, scale: float) -> Bar:
     delivered, failed = each.delivered * scale, each.failed * scale
     gap = min(2.0, width / 4)
     return Bar(
-        round(place * width + gap / 2, 1), round(width - gap, 1), round(HEIGHT - delivered, 1), round(delivered, 1),
-        round(HEIGHT - delivered - failed, 1), round(failed, 1),
-    )  # fmt: skip
+        x=round(place * width + gap / 2, 1),
+        width=round(width - gap, 1),
+        delivered_y=round(HEIGHT - delivered, 1),
+        delivered_height=round(delivered, 1),
+        failed_y=round(HEIGHT - delivered - failed, 1),
+        failed_height=round(failed, 1),
+    )
 
 
 def _lines(steps: Sequence[Step], value: Callable[[Step], float | None], top: float) -> list[str]:

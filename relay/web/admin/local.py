@@ -78,9 +78,9 @@ class LocalState:
         """Returns the share of attempts that delivered, for each destination with attempts in the last hour."""
         delivered, attempts = Counter[str](), Counter[str]()
         for minute in self._hour():
-            for name, counts in minute.items():
-                delivered[name] += counts[0]
-                attempts[name] += counts[0] + counts[1]
+            for name, (succeeded, failed, *_durations) in minute.items():
+                delivered[name] += succeeded
+                attempts[name] += succeeded + failed
         return {name: delivered[name] / count for name, count in attempts.items() if count}
 
     def _hour(self) -> list[_Counts]:

@@ -24,9 +24,22 @@ from relay.web.admin.service import JobView, Overview
 
 # The types that responses contain. Those of their fields are added.
 _TYPES = (
-    Cancelled, Forecast, JobPage, JobSummary, JobView, Minute, Operation, Overview, Pinged, PingRequest, Plan, Replay,
-    Report, Routed, Step,
-)  # fmt: skip
+    Cancelled,
+    Forecast,
+    JobPage,
+    JobSummary,
+    JobView,
+    Minute,
+    Operation,
+    Overview,
+    Pinged,
+    PingRequest,
+    Plan,
+    Replay,
+    Report,
+    Routed,
+    Step,
+)
 _SCHEMA = "#/components/schemas/{model}"
 
 

@@ -33,9 +33,15 @@ class Templating:
         )
         self._templates.filters.update(instant=_instant, duration=_duration, count=_count, counted=counted)
         self._templates.globals.update(
-            base=base, here=here, version=__version__, form_token_name=FORM_TOKEN, behind_cap=BEHIND_CAP,
-            reach=REACH, most_at_once=MOST_AT_ONCE, chart=chart,
-        )  # fmt: skip
+            base=base,
+            here=here,
+            version=__version__,
+            form_token_name=FORM_TOKEN,
+            behind_cap=BEHIND_CAP,
+            reach=REACH,
+            most_at_once=MOST_AT_ONCE,
+            chart=chart,
+        )
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
         """Returns a page. Only sessions with the admin role see buttons that change something."""
