@@ -20,7 +20,7 @@ from opentelemetry.sdk.metrics.export import (
 
 from relay import __version__
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
-from relay.telemetry.otlp import close, resource
+from relay.telemetry.providers import close, resource
 from relay.telemetry.series import Series
 from relay.telemetry.tally import Buckets
 

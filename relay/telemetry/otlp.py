@@ -4,26 +4,21 @@ OpenTelemetry defines these variables, so `relay.telemetry.variables` and the SD
 The SDK is imported only if it is needed, since it takes memory.
 """
 
-import asyncio
 import contextlib
 import functools
 import logging
 import threading
-import time
 from collections.abc import Callable, Iterator
 from enum import Enum
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from relay import __version__
 from relay.errors import ConfigError
 from relay.telemetry import variables
 from relay.telemetry.log import event, without_credentials
 from relay.telemetry.variables import Signal
 
 if TYPE_CHECKING:
-    from opentelemetry.sdk.resources import Resource
-
     from relay.telemetry.metrics import Metrics
     from relay.telemetry.series import Series
     from relay.telemetry.traces import Traces
@@ -32,8 +27,6 @@ _PACKAGE = "opentelemetry.exporter.otlp.proto"
 # The module and the class, which have the same names for both protocols.
 _EXPORTERS = {"traces": ("trace_exporter", "OTLPSpanExporter"), "metrics": ("metric_exporter", "OTLPMetricExporter")}
 _COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
-# How long a stopping replica waits for a collector that does not respond. Data that is not exported by then is lost.
-_CLOSE_S = 2.0
 
 
 def traces(replica: str, *, continued: bool = False) -> "Traces | None":
@@ -77,24 +70,6 @@ def _as_config_error() -> Iterator[None]:
     except Exception as error:  # OpenTelemetry's packages raise errors of different types
         why = without_credentials(" ".join(str(error).split()))
         raise ConfigError(f"OpenTelemetry cannot use its OTEL_* variables: {why}") from error
-
-
-def resource(replica: str) -> "Resource":
-    """Returns what all traces and metrics say about their source; OTEL_RESOURCE_ATTRIBUTES takes precedence."""
-    from opentelemetry.sdk.resources import OTELResourceDetector, Resource  # noqa: PLC0415
-
-    ours = {"service.name": "outbox-relay", "service.version": __version__, "service.instance.id": replica}
-    return Resource(ours).merge(OTELResourceDetector().detect())
-
-
-async def close(shutdown: Callable[[], object]) -> None:
-    """Runs an SDK provider's `shutdown`, which exports the remaining data, for 2 s at most."""
-    # Not the event loop's own threads: it would wait for them however long they take, and look-ups may occupy all.
-    closing = threading.Thread(target=shutdown, daemon=True)
-    closing.start()
-    deadline_s = time.monotonic() + _CLOSE_S
-    while closing.is_alive() and time.monotonic() < deadline_s:
-        await asyncio.sleep(0.01)
 
 
 class _Reason(logging.Filter):

@@ -34,7 +34,7 @@ from relay import __version__
 from relay.model.delivery import Answer, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.rules.request import valid_traceparent, valid_tracestate
-from relay.telemetry.otlp import close, resource
+from relay.telemetry.providers import close, resource
 from relay.telemetry.variables import batch_size
 
 # The parent of a span that begins a new trace.
