@@ -2,9 +2,7 @@
 
 from collections.abc import Mapping
 from importlib.resources import files
-from typing import Any
 
-Row = tuple[Any, ...]
 Parameters = Mapping[str, object]
 
 SQL = {

@@ -85,16 +85,15 @@ class Sampler:
             await self._clock.compare(transaction)
             self._report_clock()
             [(locked,)] = await transaction.fetch("sample_lock", {})
-            latest = await transaction.fetch("sample", {})
-            if locked and (not latest or latest[0][0] >= max(self.every_s, self._cooldown_s)):
+            latest = [(row.age_s, row.gauges) for row in await transaction.fetch("sample", {})]
+            if locked and all(age_s >= max(self.every_s, self._cooldown_s) for age_s, _ in latest):
                 began_s = time.monotonic()
                 gauges = await _take(transaction)
                 self._cooldown_s = self._cooldown.after(time.monotonic() - began_s)
                 await transaction.fetch("sample_write", {"locked_by": self._locked_by, "gauges": as_jsonb(gauges)})
                 latest, backlog = [(0.0, gauges)], _backlog(gauges)
-            self.schema = await add_problems(
-                judge(await transaction.fetch("migrations", {}), self._wanted), transaction
-            )
+            applied = await transaction.fetch("migrations", {})
+            self.schema = await add_problems(judge(list(applied), self._wanted), transaction)
             await self._traffic.write(transaction, backlog)
         for age_s, gauges in latest:
             self._taken_s = now_s - age_s
@@ -118,10 +117,10 @@ async def _take(transaction: Transaction) -> list[Gauge]:
     """Returns a new sample, without the gauges that are 0: thousands of destinations may have no jobs."""
     [(registered, compared)] = await transaction.fetch("sample_scope", {})
     cap = cap_of_each(registered)
-    status = [DestinationStatus(*row) for row in await transaction.fetch("status", {"cap": cap, "running": False})]
+    status = [row.into(DestinationStatus) for row in await transaction.fetch("status", {"cap": cap, "running": False})]
     names = [each.name for each in status]
     some = {"destinations": names, "walk": share(LANES, len(names)), "show": None, "cap": BEHIND, "retired": False}
-    lanes = [WaitingLane(*row) for row in await transaction.fetch("lanes", some)]
+    lanes = [row.into(WaitingLane) for row in await transaction.fetch("lanes", some)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
     [(held_s, held_transactions, dead_tuples)] = await transaction.fetch("vacuum", {})
     disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])

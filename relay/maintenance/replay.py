@@ -106,7 +106,7 @@ class Replayer:
                 rows = await transaction.fetch("replay_next", {"after": after, "cap": _MOST_WAITING})
                 if not rows:
                     return None
-                replay = _Replay(*rows[0])
+                replay = rows[0].into(_Replay)
                 step = await self._take_step(transaction, replay)
         except CONFLICTS:
             if replay is None:
@@ -142,9 +142,10 @@ class Replayer:
             "left": replay.left,
             "width": _SCANNED_AT_ONCE,
         }
-        *added, (_, _, _, up_to, scanned) = await transaction.fetch("replay_scan", parameters)
-        jobs = sum(count for _, count, *_ in added)
-        return {"jobs": jobs, "collected_up_to": up_to, "collected": scanned < _SCANNED_AT_ONCE or jobs == replay.left}
+        *added, summary = await transaction.fetch("replay_scan", parameters)
+        jobs = sum(row.jobs for row in added)
+        collected = summary.scanned < _SCANNED_AT_ONCE or jobs == replay.left
+        return {"jobs": jobs, "collected_up_to": summary.last_at, "collected": collected}
 
     async def _close(self, transaction: Transaction, replay: _Replay) -> tuple[dict[str, object], _Step]:
         """Removes ended jobs from the replay, and finds those that a stopped one has to restore."""
@@ -157,13 +158,13 @@ class Replayer:
             "after_id": job_id,
             "width": _CLOSED_AT_ONCE,
         }
-        [(delivered, dead, keys, ids, found, *last, held_ids)] = await transaction.fetch("replay_close", parameters)
-        more = found == _CLOSED_AT_ONCE
+        [closed] = await transaction.fetch("replay_close", parameters)
+        more = closed.found == _CLOSED_AT_ONCE
         if more and not replay.stopping:
-            self._closed_up_to[replay.id] = (last[0], last[1])
-        waiting = [_Waiting(*each) for each in zip(keys or (), ids or (), strict=True)]
-        step = _Step(busy=more or bool(waiting), held_ids=held_ids or (), waiting=waiting)
-        return {"delivered": delivered, "dead": dead}, step
+            self._closed_up_to[replay.id] = (closed.last_entity_key, closed.last_id)
+        waiting = [_Waiting(*each) for each in zip(closed.entity_keys or (), closed.ids or (), strict=True)]
+        step = _Step(busy=more or bool(waiting), held_ids=closed.held_ids or (), waiting=waiting)
+        return {"delivered": closed.delivered, "dead": closed.dead}, step
 
     async def _make_due(self, transaction: Transaction, replay: _Replay) -> tuple[datetime, _Step]:
         """Makes the next jobs due. Returns the time up to which jobs are scheduled."""

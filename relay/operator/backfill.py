@@ -113,7 +113,7 @@ class Backfiller:
             return await self._merge(name, state.source).abort(why=why)
         by = {"destination": name, "actor": self._actor, "why": why}
         lock = ("destination_lock", {"name": name})
-        *_, found = await self._database.transact(("registry_lock", {}), lock, ("backfill_abort", by))
+        _, _, found = await self._database.transact(("registry_lock", {}), lock, ("backfill_abort", by))
         if not found:
             raise RelayError(f"no backfill of {name} runs")
         # They may still route jobs to it.
@@ -178,5 +178,6 @@ class Backfiller:
         scanned = 1
         while scanned:
             self._steps.check_stop()
-            [[(scanned, _)]] = await self._database.transact(("backfill_copy", {"destination": name, "width": _WIDTH}))
+            [[step]] = await self._database.transact(("backfill_copy", {"destination": name, "width": _WIDTH}))
+            scanned = step.scanned
         await self._steps.end(name)

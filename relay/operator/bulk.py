@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple, TypedDict
 
 from relay.database.connection.pool import Database
+from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.database.store import lanes
 from relay.database.store.bisect import Apply, bisect
@@ -75,6 +76,11 @@ class IndexPosition(NamedTuple):
     after_priority: int = -1
     after_retry: bool = False
     after_run_at: str = "-infinity"
+
+    @classmethod
+    def of(cls, row: Row) -> "IndexPosition":
+        """Returns the position of the job in a row of jobs.sql or retries.sql."""
+        return cls(row.id, row.destination, row.entity_key, row.priority, row.retry, row.exact_run_at)
 
 
 class Walk(NamedTuple):
@@ -162,21 +168,21 @@ class Bulk:
         """Runs a statement once. Returns the matching jobs, and the position to continue from, if any."""
         [rows] = await self._database.transact((walk.statement, {**walk.filters, **walk.start._asdict()}))
         ids, position, after = list[int](), walk.start, None
-        for job_id, destination, _, entity_key, *_, matches, more, priority, retry, run_at in rows:
+        for row in rows:
             if len(ids) == walk.filters.get("most"):
                 after = position
                 break
-            if matches:
-                ids.append(job_id)
-            position = IndexPosition(job_id, destination, entity_key, priority, retry, run_at)
-            after = position if more else None
+            if row.matches:
+                ids.append(row.id)
+            position = IndexPosition.of(row)
+            after = position if row.more else None
         jobs = {job.id: job for job in await self._by_id(ids)}
         return [jobs[job_id] for job_id in ids if job_id in jobs and walk.fits(jobs[job_id])], after
 
     async def _by_id(self, ids: Sequence[int]) -> list[JobSummary]:
         """The jobs with these ids, by destination and id."""
         [rows] = await self._database.transact(("by_id", {"ids": list(ids)})) if ids else [[]]
-        return [JobSummary(*row) for row in rows]
+        return [row.into(JobSummary) for row in rows]
 
     async def _change(
         self,
@@ -234,7 +240,7 @@ async def discard_jobs(
         jobs = sorted(batch, key=lambda job: job.id)
         which = {"ids": [job.id for job in jobs], "destinations": [job.destination for job in jobs]}
         rows = await transaction.fetch("discard", {**which, **parameters})
-    return [Changed(job_id, destination, entity_key, marked=False) for job_id, destination, entity_key, _ in rows]
+    return [row.into(Changed, marked=False) for row in rows]
 
 
 async def make_due(
@@ -243,7 +249,7 @@ async def make_due(
     """Makes jobs due with `statement`, which locks only their rows, and wakes the replicas. Returns them."""
     async with database.transaction(patient=patient) as transaction:
         rows = await transaction.fetch(statement, {"ids": [job.id for job in batch], **parameters})
-        changed = [Changed(*row) for row in rows]
+        changed = [row.into(Changed) for row in rows]
         await transaction.fetch("wake", {"destinations": sorted({str(each.destination) for each in changed})})
     return changed
 

@@ -33,7 +33,7 @@ class Erasure(Bulk):
         touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
         jobs = {"ids": [each.id for each in batch], "destinations": [each.destination for each in batch]}
         async with lanes.locked(self._database, touched, patient=patient) as transaction:
-            erased = [Changed(*row) for row in await transaction.fetch("erase", {**jobs, **parameters})]
+            erased = [row.into(Changed) for row in await transaction.fetch("erase", {**jobs, **parameters})]
             await transaction.fetch("erase_attempts", {"ids": [each.id for each in erased]})
         return erased
 

@@ -3,12 +3,11 @@
 import base64
 import codecs
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields, replace
-from itertools import islice
+from dataclasses import dataclass, replace
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.database.statements import Row
+from relay.database.row import Row
 from relay.database.store import lanes
 from relay.errors import RelayError
 from relay.model.delivery import JobStatus
@@ -26,8 +25,6 @@ _RESPONSE_BYTES = 4_096
 # How many operations on a job are shown, the newest.
 _OPERATIONS = 100
 _LARGEST_ID = 2**63 - 1
-# show.sql returns the columns of JobState (all but its last three fields), Holder and LastOperation, in this order.
-_COLUMNS = (len(fields(JobState)) - 3, len(fields(Holder)), len(fields(LastOperation)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,13 +105,13 @@ class Jobs:
             ("conditions", {"destinations": names}),
             *(("operations", {"destination": None, "job_id": job_id, "limit": _OPERATIONS}) for job_id in ids),
         )
-        known = {name: summarise(*columns) for name, *columns in published}
+        known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
         found = []
         for state, rows in zip(states, operations, strict=True):
             name = state.destination or ""
             condition = known.get(name, Condition()) if replicas else None
             reason = why(state, budget=budgets.get(name), condition=condition, replicas=len(replicas))
-            history = timeline(state, [Operation(*row) for row in rows], reason)
+            history = timeline(state, [row.into(Operation) for row in rows], reason)
             found.append(JobDetails(reason, state, history, contents.get(state.id)))
         return found
 
@@ -133,7 +130,7 @@ class Jobs:
         [found] = await self._database.transact(("lane_of", {"id": job_id}))
         if not found:
             raise RelayError(f"there is no job {job_id}")
-        destination, entity_key, was = found[0]
+        [(destination, entity_key, was)] = found
         if destination in await Destinations(self._database).backfilled():
             raise RelayError(f"a backfill of {destination} would copy job {job_id} again; cancel it after that")
         if dry_run:
@@ -146,8 +143,8 @@ class Jobs:
             cancelled = await transaction.fetch("discard", {"ids": [job_id], "destinations": [destination], **cancel})
             if not cancelled:
                 found = await transaction.fetch("lane_of", {"id": job_id})
-                raise RelayError(_refusal(job_id, found[0][2] if found else "deleted"))
-        return Cancelled(*cancelled[0])
+                raise RelayError(_refusal(job_id, found[0].status if found else "deleted"))
+        return cancelled[0].into(Cancelled)
 
     async def _states(self, ids: Sequence[int]) -> list[JobState]:
         found, attempts = await self._database.transact(
@@ -155,10 +152,10 @@ class Jobs:
             ("attempts", {"ids": list(ids), "response_bytes": _RESPONSE_BYTES}),
         )
         failures: dict[int, list[FailedAttempt]] = {}
-        for job_id, *columns, response in attempts:
-            answer = readable(response, cut=len(response) == _RESPONSE_BYTES)
-            failures.setdefault(job_id, []).append(FailedAttempt(*[*columns, *answer]))
-        return [_state(row, failures.get(row[0], [])) for row in found]
+        for row in attempts:
+            text, encoded = readable(row.response, cut=len(row.response) == _RESPONSE_BYTES)
+            failures.setdefault(row.job_id, []).append(row.into(FailedAttempt, response=text, response_base64=encoded))
+        return [_state(row, failures.get(row.id, [])) for row in found]
 
     async def _contents(self, ids: Sequence[int]) -> dict[int, Content]:
         [found] = await self._database.transact(("body", {"ids": list(ids)}))
@@ -192,8 +189,7 @@ def readable(data: bytes, *, cut: bool = False) -> tuple[str | None, str | None]
 
 
 def _state(row: Row, failures: list[FailedAttempt]) -> JobState:
-    columns = iter(row)
-    state, holder, operation = ([*islice(columns, count)] for count in _COLUMNS)
-    held_by = None if holder[0] is None else Holder(*holder)
-    last_operation = None if operation[0] is None else LastOperation(*operation)
-    return JobState(*[*state, held_by, last_operation, failures])
+    """Converts a row of show.sql."""
+    holder = None if row.holder_id is None else row.into(Holder, prefix="holder_")
+    operation = None if row.operation_at is None else row.into(LastOperation, prefix="operation_")
+    return row.into(JobState, holder=holder, operation=operation, failures=failures)

@@ -111,18 +111,17 @@ async def list_jobs(
         **(after or await _start(database, selection, walk, since, until))._asdict(),
     }
     [rows] = await database.transact(("jobs", scan))
-    candidates = [job_id for job_id, *_, matches, _, _, _, _ in rows if matches]
+    candidates = [row.id for row in rows if row.matches]
     accepted = await matching_payloads(database, candidates, payload) if payload else set(candidates)
     examined, jobs, last, more = 0, list[ListedJob](), None, False
-    for *columns, matches, search_goes_on, priority, retry, run_at in rows:
+    for row in rows:
         if len(jobs) == most or examined == PAYLOADS:
             more = True
             break
-        job, more = ListedJob(*columns), search_goes_on
-        last = IndexPosition(job.id, job.destination, job.entity_key, priority, retry, run_at)
-        examined += matches
-        if matches and job.id in accepted:
-            jobs.append(job)
+        last, more = IndexPosition.of(row), row.more
+        examined += row.matches
+        if row.matches and row.id in accepted:
+            jobs.append(row.into(ListedJob))
     complete = found_all and (len(jobs) == most or not more)
     cursor = _cursor(last) if last and more else None
     return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))

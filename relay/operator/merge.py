@@ -101,8 +101,8 @@ class Merge:
         return int(last_id)
 
     async def _note(self, after: int | None, up_to: int) -> None:
-        [[(routed_since, _)]] = await self._database.transact(("merge_history", self._parameters))
-        scan = {**self._parameters, "up_to": up_to, "routed_since": routed_since}
+        [[history]] = await self._database.transact(("merge_history", self._parameters))
+        scan = {**self._parameters, "up_to": up_to, "routed_since": history.since}
         while after is not None:
             self._steps.check_stop()
             [[(after,)]] = await self._database.transact(("merge_note", {**scan, "after": after}))
@@ -114,10 +114,10 @@ class Merge:
         while after is not None:
             self._steps.check_stop()
             scan = {**self._parameters, "after": after, "up_to": up_to}
-            [[(scanned_ids, _, late_ids, late_entities)]] = await self._database.transact(("merge_missing", scan))
-            after = max(scanned_ids, default=None)
-            jobs += len(late_ids)
-            entities.update(late_entities)
+            [[missing]] = await self._database.transact(("merge_missing", scan))
+            after = max(missing.scanned_ids, default=None)
+            jobs += len(missing.late_ids)
+            entities.update(missing.late_entities)
         if jobs:
             await self.abort(why="past jobs would be out of order")
             raise RelayError(
@@ -134,10 +134,11 @@ class Merge:
                     return
                 [(after, up_to)] = locked
                 scan = {**self._parameters, "after": after, "up_to": up_to}
-                [(scanned_ids, ids, late_ids, _)] = await transaction.fetch("merge_missing", scan)
-                found = {"scanned_ids": scanned_ids, "ids": ids, "late_ids": late_ids}
+                [missing] = await transaction.fetch("merge_missing", scan)
+                found = {"scanned_ids": missing.scanned_ids, "ids": missing.ids, "late_ids": missing.late_ids}
                 await transaction.fetch("merge_copy", {**self._parameters, **found})
-                await transaction.fetch("merge_copied", {**self._parameters, "up_to": max(scanned_ids, default=None)})
+                copied_up_to = max(missing.scanned_ids, default=None)
+                await transaction.fetch("merge_copied", {**self._parameters, "up_to": copied_up_to})
 
     async def _move(self) -> None:
         before: int | None = _LAST_ID

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Literal
 
 from relay.database.connection.pool import Database
-from relay.database.statements import Row
+from relay.database.row import Row
 from relay.database.store.bisect import bisect
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
@@ -160,7 +160,7 @@ class Destinations:
                 registered = await transaction.fetch("register", {**columns, **deploy})
                 unwanted = [name for name in some if name not in configured]
                 retired = await transaction.fetch("retire", {"names": unwanted, **deploy})
-            return [row[0] for row in (*registered, *retired)]
+            return [row.name for row in (*registered, *retired)]
 
         # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
         before = await self.registered()
@@ -198,10 +198,10 @@ class Destinations:
         Requests in flight are finished. This replaces the reason and the end of any earlier pause.
         """
         pause = {"name": destination, "why": why, "for_s": for_s, "actor": self._actor}
-        *_, [row] = await self._database.transact(
+        _, _, [row] = await self._database.transact(
             ("destination_add", pause), ("destination_lock", pause), ("pause_set", pause)
         )
-        return Paused(*row)
+        return row.into(Paused)
 
     async def resume(self, destination: str, *, now: bool = False, why: str | None = None) -> bool:
         """Ends a pause. Returns false if the destination was not paused.
@@ -235,13 +235,13 @@ class Destinations:
     async def backfills(self) -> list[Backfill]:
         """Returns every backfill, also ended ones."""
         [rows] = await self._database.transact(("backfills", {}))
-        return [Backfill(*row) for row in rows]
+        return [row.into(Backfill) for row in rows]
 
     async def operations(self, *, destination: str | None, job_id: int | None, limit: int) -> list[Operation]:
         """Returns at most `limit` entries of the audit log, newest first. None matches everything."""
         filters = {"destination": destination, "job_id": job_id, "limit": limit}
         [rows] = await self._database.transact(("operations", filters))
-        return [Operation(*row) for row in rows]
+        return [row.into(Operation) for row in rows]
 
     async def status(self) -> Status:
         """Returns a snapshot of the outbox."""
@@ -255,7 +255,7 @@ class Destinations:
     async def missing_privileges(self) -> tuple[list[str], bool]:
         """Returns the privileges that the connected role lacks, and whether it is a member of outbox_relay."""
         [found] = await self._database.transact(("privileges", {}))
-        return [row[0] for row in found], any(row[1] for row in found)
+        return [row.what for row in found], any(row.in_role for row in found)
 
 
 def no_such_destination(destination: str, known: Collection[str]) -> str:
@@ -266,7 +266,7 @@ def no_such_destination(destination: str, known: Collection[str]) -> str:
 
 
 def _registered(rows: Sequence[Row]) -> list[RegisteredDestination]:
-    return [RegisteredDestination(name, tuple(topics), *rest) for name, topics, *rest in rows]
+    return [row.into(RegisteredDestination, topics=tuple(row.topics)) for row in rows]
 
 
 def _new_names(configured: Sequence[Destination], known: Sequence[RegisteredDestination]) -> set[str]:

@@ -7,7 +7,8 @@ from datetime import datetime, timedelta
 from typing import Literal
 
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters, Row
+from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.operator.bulk import Selection
 from relay.operator.registry import Destinations
@@ -143,7 +144,7 @@ class Replays:
             raise RelayError(
                 f"another replay or a backfill of {plan.destination} runs; wait for it, or see relay replay list"
             )
-        return await self.show(started[0][0])
+        return await self.show(started[0].id)
 
     async def stop(self, replay_id: int, *, why: str | None, dry_run: bool = False) -> Replay:
         """Makes the replicas stop a replay and return its waiting jobs to what they were. Jobs that run are finished.
@@ -151,9 +152,13 @@ class Replays:
         Raises RelayError if it has ended.
         """
         stop = {"id": replay_id, "actor": self._actor, "why": why}
-        stopped, *_ = [[]] if dry_run else await self._database.transact(("replay_stop", stop), ("wake", _REPLAY))
-        replay = await self.show(replay_id)
-        if replay.stopped_at or replay.ended_at if dry_run else not stopped:
+        if dry_run:
+            replay = await self.show(replay_id)
+            stops = replay.stopped_at is None and replay.ended_at is None
+        else:
+            stopped, _ = await self._database.transact(("replay_stop", stop), ("wake", _REPLAY))
+            replay, stops = await self.show(replay_id), bool(stopped)
+        if not stops:
             raise RelayError(f"replay {replay_id} is {replay.state} already")
         return replay
 
@@ -184,12 +189,13 @@ class Replays:
         after, scanned, left = since - timedelta(microseconds=1), _WIDTH, selection.limit
         while scanned >= _WIDTH and left != 0:
             [rows] = await self._database.transact(("replay_scan", {**scan, "after": after, "left": left}))
-            *found, (_, _, _, after, scanned) = rows
-            for entity_key, jobs, first_at, last_at, _ in found:
-                counts[entity_key] += jobs
-                left = None if left is None else left - jobs
-                plan.first_at = min(plan.first_at or first_at, first_at)
-                plan.last_at = max(plan.last_at or last_at, last_at)
+            *entities, summary = rows
+            after, scanned = summary.last_at, summary.scanned
+            for row in entities:
+                counts[row.entity_key] += row.jobs
+                left = None if left is None else left - row.jobs
+                plan.first_at = min(plan.first_at or row.first_at, row.first_at)
+                plan.last_at = max(plan.last_at or row.last_at, row.last_at)
         plan.refused = {key: jobs for key, jobs in counts.items() if key and jobs > MOST_OF_ONE_ENTITY}
         plan.jobs = counts.total() - sum(plan.refused.values())
         plan.entities = len(counts.keys() - plan.refused.keys() - {""})
@@ -197,10 +203,9 @@ class Replays:
 
 def _replay(row: Row) -> Replay:
     """Returns a row of replays.sql with its state."""
-    *about, stopped_at, ended_at, collected, jobs, delivered, dead = row
-    state: State = "sending" if collected else "collecting"
-    if stopped_at is not None:
-        state = "stopping" if ended_at is None else "stopped"
-    elif ended_at is not None:
+    state: State = "sending" if row.collected else "collecting"
+    if row.stopped_at is not None:
+        state = "stopping" if row.ended_at is None else "stopped"
+    elif row.ended_at is not None:
         state = "done"
-    return Replay(*[*about, stopped_at, ended_at, state, jobs, delivered, dead])
+    return row.into(Replay, limit=row.job_limit, state=state)

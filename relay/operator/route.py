@@ -83,7 +83,7 @@ async def route(
         ids = [job.id for job in some if not stays(job)]
         async with database.transaction(patient=patient) as transaction:
             # In each transaction, since a backfill may begin between two, and waits for those that are open.
-            backfills = [Backfill(*row) for row in await transaction.fetch("backfills", {})]
+            backfills = [row.into(Backfill) for row in await transaction.fetch("backfills", {})]
             if names := [each.destination for each in backfills if not each.ended]:
                 raise RelayError(f"no job can be routed during the backfill of {', '.join(names)}; try again after it")
             rows = await transaction.fetch("route", {"ids": ids, "actor": actor, "why": why})
@@ -93,7 +93,7 @@ async def route(
     after: int | None = 0
     while after is not None:
         [found] = await database.transact(("routable", {"after": after, "topic": topic, "width": _WIDTH}))
-        scanned = [_Unrouted(*row) for row in found]
+        scanned = [row.into(_Unrouted, subscribers=row.names) for row in found]
         wanted = [job for job in scanned if job.subscribers]
         routed = {job.id: job.subscribers or [] for job in wanted}
         if not report.dry_run:

@@ -135,7 +135,7 @@ class Forecast:
 async def status(database: Database, registered: int) -> Status:
     """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
-    found, unrouted, replicas, published, attempts, fingerprints = await database.transact(
+    found, [(unrouted,)], replicas, published, attempts, fingerprints = await database.transact(
         ("status", {"cap": cap, "running": True}),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
@@ -143,17 +143,18 @@ async def status(database: Database, registered: int) -> Status:
         ("traffic_recent", {}),
         FINGERPRINTS,
     )
-    known = {name: summarise(*columns) for name, *columns in published}
+    known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
     traffic = recent(attempts)
     disagreeing = disagreements(fingerprints)
     destinations = [
-        DestinationStatus(
-            *[
-                *(name, *columns, known.get(name, Condition()) if replicas else None),
-                *(traffic.get((name, 5)), traffic.get((name, 60)), disagreeing.get(name)),
-            ]
+        row.into(
+            DestinationStatus,
+            condition=known.get(row.name, Condition()) if replicas else None,
+            last_5_min=traffic.get((row.name, 5)),
+            last_hour=traffic.get((row.name, 60)),
+            disagreement=disagreeing.get(row.name),
         )
-        for name, *columns in found
+        for row in found
     ]
     names = [each.name for each in destinations]
     parameters = {
@@ -167,9 +168,9 @@ async def status(database: Database, registered: int) -> Status:
     return Status(
         cap=cap,
         destinations=destinations,
-        lanes=[WaitingLane(*row) for row in lanes],
-        unrouted=unrouted[0][0],
-        replicas=[LiveReplica(*row) for row in replicas],
+        lanes=[row.into(WaitingLane) for row in lanes],
+        unrouted=unrouted,
+        replicas=[row.into(LiveReplica) for row in replicas],
     )
 
 

@@ -33,7 +33,7 @@ async def newest(database: Database, *, destination: str | None, entity_key: str
     """Returns those of the last attempts that match, the newest first."""
     filters = {"since": "-infinity", "destination": destination, "entity_key": entity_key, "width": WIDTH}
     [rows] = await database.transact(("tail", filters))
-    return [EndedAttempt(*row) for row in reversed(rows)]
+    return [row.into(EndedAttempt) for row in reversed(rows)]
 
 
 async def tail(
@@ -45,7 +45,7 @@ async def tail(
     while not stop.is_set():
         filters = {"since": since, "destination": destination, "entity_key": entity_key, "width": WIDTH}
         [[(now,)], rows] = await database.transact(("now", {}), ("tail", filters))
-        ended = [EndedAttempt(*row) for row in rows]
+        ended = [row.into(EndedAttempt) for row in rows]
         for each in ended:
             if (each.job_id, each.claim) not in known:
                 yield each

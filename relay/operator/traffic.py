@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from relay.database.connection.pool import Database
-from relay.database.statements import Row
+from relay.database.row import Row
 from relay.telemetry.tally import ATTEMPT_S
 
 # The periods of a chart, each with its steps.
@@ -44,7 +44,13 @@ async def traffic(database: Database, period: str, destination: str | None = Non
     step, steps = PERIODS[period]
     [rows] = await database.transact(("traffic", {"step": step, "steps": steps, "destination": destination}))
     return [
-        Step(*counts, *(percentile(durations, share) for share in (0.5, 0.95, 0.99))) for *counts, durations in rows
+        row.into(
+            Step,
+            p50_s=percentile(row.durations, 0.5),
+            p95_s=percentile(row.durations, 0.95),
+            p99_s=percentile(row.durations, 0.99),
+        )
+        for row in rows
     ]
 
 

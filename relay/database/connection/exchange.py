@@ -16,7 +16,8 @@ from psycopg.pq.abc import PGresult
 from psycopg.waiting import Wait
 
 from relay.database.connection.adapters import numbered
-from relay.database.statements import Parameters, Row
+from relay.database.row import Row, row_maker
+from relay.database.statements import Parameters
 
 # Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
 MOST_PREPARED = 100
@@ -123,8 +124,9 @@ class Exchange:
         if not result.ntuples:
             return []
         self._transformer.set_pgresult(result)
+        make_row = row_maker(tuple(map(result.fname, range(result.nfields))))
         try:
-            return self._transformer.load_rows(0, result.ntuples, tuple)
+            return self._transformer.load_rows(0, result.ntuples, make_row)
         finally:
             # The transformer would keep the payloads in memory until the next statement.
             result.clear()

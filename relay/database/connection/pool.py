@@ -17,7 +17,8 @@ from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import ERRORS, STANDBY, raise_if_cancelled
 from relay.database.connection.lender import Lender
 from relay.database.connection.login import Connection, Dsn, Login
-from relay.database.statements import SQL, Parameters, Row
+from relay.database.row import Row
+from relay.database.statements import SQL, Parameters
 from relay.errors import DatabaseUnavailableError
 
 # The lane protocol requires READ COMMITTED: the second statement of a settle needs a new snapshot to see what a claim

@@ -1,10 +1,10 @@
 """Finds the differences between a database's schema and what the migrations build."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migration import catalog
-from relay.database.statements import Row
 
 # catalog.sql has only a hash of their definitions, which is not worth showing.
 _HASHED = frozenset({"function", "view"})
@@ -41,7 +41,7 @@ async def diff_schema(database: Database) -> list[Difference]:
     return differences(rows)
 
 
-def differences(rows: list[Row]) -> list[Difference]:
+def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
     """Returns the differences between the rows of catalog.sql and schema/catalog.txt."""
     found = {(str(kind), str(name)): str(definition) for kind, name, definition in rows}
     wanted = catalog()

@@ -4,7 +4,8 @@ import asyncio
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from relay.database.statements import Parameters, Row
+from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.model.destination import Destination
 from relay.model.fleet import Disagreement, Fingerprint
 from relay.rules.fingerprints import ROLLOUT_S, Target, disagreement, fingerprint_of_all, fingerprints_of, target

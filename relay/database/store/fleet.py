@@ -88,7 +88,8 @@ class Fleet:
         the last report. Returns the destinations that were paused, each with the reason.
         """
         # Without the missed deliveries, the next failure would look like part of a long outage.
-        outcomes = list({each[0].name: each for each in (*outcomes, *self._missed)}.values())
+        latest = {destination.name: (destination, error) for destination, error in (*outcomes, *self._missed)}
+        outcomes = list(latest.values())
         parameters = {
             "names": [destination.name for destination, _ in outcomes],
             "errors": [error for _, error in outcomes],
@@ -119,7 +120,7 @@ class Fleet:
         }
         [found] = await self._database.transact(("beat", parameters))
         self._stored = of_each
-        return [_BeatRow(*row) for row in found]
+        return [row.into(_BeatRow) for row in found]
 
     async def _join(self) -> None:
         published = self._published

@@ -9,6 +9,8 @@ from datetime import datetime
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.database.store import lanes, rows
 from relay.database.store.bisect import bisect
 from relay.model.claim import Claimed, Deleted, FirstDue, Range, Reclaimed, Settled
@@ -41,7 +43,7 @@ class Store:
         this tries again. The last tries read only one row of each range. Raises one of CONFLICTS if all tries fail.
         """
 
-        async def execute(lease: rows.Parameters, *, narrow: bool) -> list[rows.Row]:
+        async def execute(lease: Parameters, *, narrow: bool) -> list[Row]:
             parameters = {**rows.claim_parameters(ranges, narrow=narrow), **lease}
             [found] = await self._database.transact(("claim", parameters))
             return found
@@ -55,7 +57,7 @@ class Store:
         """
         left: dict[str, int | None] = {}
 
-        async def execute(lease: rows.Parameters, *, narrow: bool) -> list[rows.Row]:
+        async def execute(lease: Parameters, *, narrow: bool) -> list[Row]:
             async with self._database.transaction(patient=False) as transaction:
                 names = [name for (name,) in await transaction.fetch("total_locks", {"names": list(totals)})]
                 limits = {"names": names, "totals": [totals[name] for name in names]}
@@ -76,7 +78,7 @@ class Store:
         [found] = await self._database.transact(("claim_few", claim))
         return rows.claimed_few(found, locked_by, sent_s, width=width)
 
-    async def _claim(self, execute: Callable[..., Awaitable[Sequence[rows.Row]]], payload_bytes: int) -> Claimed:
+    async def _claim(self, execute: Callable[..., Awaitable[Sequence[Row]]], payload_bytes: int) -> Claimed:
         """Executes claim.sql with a new lease, and tries again after a conflict."""
         for tries in range(1, _CLAIM_TRIES + 1):
             locked_by, sent_s = self._next_lease(), time.monotonic()
@@ -156,7 +158,7 @@ class Store:
         async def reclaim_some(some: Sequence[Token], *, patient: bool) -> list[Reclaimed]:
             async with self._database.transaction(patient=patient) as transaction:
                 found = await transaction.fetch("reclaim", {**rows.token_parameters(some), **policy})
-                reclaimed = [Reclaimed(*row) for row in found]
+                reclaimed = [row.into(Reclaimed) for row in found]
                 if dead := [job.id for job in reclaimed if job.status == "dead"]:
                     await transaction.fetch("dead_events", {"ids": dead, "required": False})
                 touched = {(job.destination, job.entity_key) for job in reclaimed if job.entity_key is not None}
@@ -170,15 +172,16 @@ class Store:
 
         Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
         """
-        parameters = {"after_destination": after[0], "after_entity_key": after[1], "limit": limit}
+        destination, entity_key = after
+        parameters = {"after_destination": destination, "after_entity_key": entity_key, "limit": limit}
         [found] = await self._database.transact(("stranded", parameters))
 
         async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
             async with self._database.transaction(patient=patient) as transaction:
                 return sorted(await lanes.unblock(transaction, some))
 
-        repaired = await bisect([(name, key) for name, key, stranded, _ in found if stranded], unblock)
-        return repaired, next(((name, key) for name, key, _, more in found if more), ("", ""))
+        repaired = await bisect([(row.destination, row.entity_key) for row in found if row.stranded], unblock)
+        return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
 
     async def report_blocked(
         self, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int
@@ -187,15 +190,16 @@ class Store:
 
         Returns the job after which to continue; ("", 0) is the start.
         """
+        after_destination, after_id = after
         parameters = {
             "destinations": [each.name for each in destinations],
             "blocked_after_s": [each.blocked_after_s for each in destinations],
-            "after_destination": after[0],
-            "after_id": after[1],
+            "after_destination": after_destination,
+            "after_id": after_id,
             "limit": limit,
         }
-        [[(_, name, id_)]] = await self._database.transact(("blocked_events", parameters))
-        return name or "", id_ or 0
+        [[last]] = await self._database.transact(("blocked_events", parameters))
+        return last.destination or "", last.id or 0
 
     async def unblock_lanes(self, destinations: Sequence[str], *, limit: int) -> int:
         """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
@@ -205,13 +209,13 @@ class Store:
         parameters = {"destinations": list(destinations), "limit": limit}
         [blocking] = await self._database.transact(("blocking_dead", parameters))
 
-        async def unblock(some: Sequence[rows.DeadJob], *, patient: bool) -> list[rows.Row]:
+        async def unblock(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
             # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
             touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
             async with lanes.locked(self._database, touched, patient=patient) as transaction:
                 return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
 
-        return len(await bisect([rows.DeadJob(*row) for row in blocking], unblock))
+        return len(await bisect([row.into(rows.DeadJob) for row in blocking], unblock))
 
     async def retain_jobs(
         self, age_s: float, *, limit: int, after: datetime | None = None, destinations: Sequence[str] = ()
@@ -230,7 +234,7 @@ class Store:
     async def _retain(self, name: str, age_s: float, limit: int, after: datetime | None, of: Sequence[str]) -> Deleted:
         parameters = {"age_s": float(age_s), "limit": limit, "after": after, "destinations": list(of)}
         [[row]] = await self._database.transact((name, parameters))
-        return Deleted(*row)
+        return row.into(Deleted)
 
     async def retain_dead(self, age_s: float, *, limit: int) -> Counter[str]:
         """Deletes at most `limit` dead jobs older than `age_s` and unblocks their lanes. Counts them by destination.
@@ -239,13 +243,13 @@ class Store:
         """
         [old] = await self._database.transact(("old_dead", {"age_s": float(age_s), "limit": limit}))
 
-        async def delete(some: Sequence[rows.DeadJob], *, patient: bool) -> list[rows.Row]:
+        async def delete(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
             holding = {job.id: (job.destination, job.entity_key) for job in some if job.entity_key is not None}
             ids = {"ids": [job.id for job in some], "holding_ids": list(holding)}
             async with lanes.locked(self._database, set(holding.values()), patient=patient) as transaction:
                 return await transaction.fetch("retain_dead", {**ids, "age_s": float(age_s)})
 
-        return Counter(destination for (destination,) in await bisect([rows.DeadJob(*row) for row in old], delete))
+        return Counter(destination for (destination,) in await bisect([row.into(rows.DeadJob) for row in old], delete))
 
     def _next_lease(self) -> str:
         """Returns the `locked_by` for the leases of one statement, a new one each time that it is sent."""

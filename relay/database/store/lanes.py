@@ -74,5 +74,5 @@ async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane
     parameters = rows.lane_parameters(dict.fromkeys(lanes, False))
     due = await transaction.fetch("settle_lanes", {**parameters, "locked_by": "", "lease_s": 0.0})
     if due:
-        await transaction.fetch("wake", {"destinations": sorted({destination for _, destination, *_ in due})})
-    return {(destination, entity_key) for _, destination, _, entity_key, *_ in due}
+        await transaction.fetch("wake", {"destinations": sorted({row.destination for row in due})})
+    return {(row.destination, row.entity_key) for row in due}

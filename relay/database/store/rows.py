@@ -6,7 +6,8 @@ from typing import NamedTuple
 
 from psycopg.types.json import Jsonb
 
-from relay.database.statements import Parameters, Row
+from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.model.claim import Claimed, Cursor, FirstDue, Range, Scanned, Settled
 from relay.model.delivery import Failure, Job, Settlement, Token
 from relay.model.destination import Destination
@@ -40,38 +41,52 @@ def claimed(rows: Sequence[Row], locked_by: str, sent_s: float) -> Claimed:
 
     Rows with an id are started jobs, the others are scanned ranges.
     """
-    jobs = [_job(row, locked_by, sent_s) for row in rows if row[0] is not None]
-    scanned = [
-        Scanned(destination, priority, count, Cursor(last_run_at, last_id), retries)
-        for _, destination, *_, priority, count, last_run_at, last_id, retries, _ in (r for r in rows if r[0] is None)
-    ]
+    jobs, scanned = list[Job](), list[Scanned]()
+    for row in rows:
+        if row.id is None:
+            last = Cursor(row.last_run_at, row.last_id)
+            scanned.append(Scanned(row.destination, row.priority, row.scanned, last, row.retries))
+        else:
+            jobs.append(_job(row, locked_by, sent_s))
     return Claimed(jobs, scanned)
 
 
 def claimed_few(rows: Sequence[Row], locked_by: str, sent_s: float, *, width: int) -> tuple[list[Job], bool]:
     """Converts the rows of claim_few.sql to the started jobs, and whether others may be due."""
-    jobs = [_job(row, locked_by, sent_s) for row in rows if row[0] is not None]
-    due = rows[0][-2]
+    jobs = [_job(row, locked_by, sent_s) for row in rows if row.id is not None]
+    due = rows[0].due
     return jobs, due >= width or due > len(jobs)
 
 
 def first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
     """Converts the rows of first_due.sql. Its last row has the seconds until the next job becomes due."""
-    *due, (*_, next_due_s) = rows
-    found = [FirstDue(name, priority, retries, Cursor(at, id_ - 1)) for name, priority, retries, at, id_, _ in due]
-    return found, math.inf if next_due_s is None else next_due_s
+    *due, last = rows
+    found = [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id - 1)) for row in due]
+    return found, math.inf if last.next_due_s is None else last.next_due_s
 
 
 def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
-    """Returns a started job from the first columns of a row of claim.sql, claim_few.sql or settle_lanes.sql."""
-    (
-        id_, destination, topic, entity_key, idempotency_key, content_type, body, headers, attempts, claims,
-        max_attempts, traceparent, tracestate, redrive, waited_s, *_,
-    ) = row  # fmt: skip
+    """Returns a started job from a row of claim.sql, claim_few.sql or settle_lanes.sql."""
+    # This runs for every job, and `Row.into` or keyword arguments would take several times as long.
     return Job(
-        id_, destination, topic, entity_key, idempotency_key, content_type, body, headers or {}, attempts, claims,
-        max_attempts, traceparent, tracestate, redrive, chained, locked_by, sent_s - waited_s,
-    )  # fmt: skip
+        row.id,
+        row.destination,
+        row.topic,
+        row.entity_key,
+        row.idempotency_key,
+        row.content_type,
+        row.body,
+        row.headers or {},
+        row.attempts,
+        row.claims,
+        row.max_attempts,
+        row.traceparent,
+        row.tracestate,
+        row.redrive,
+        chained,
+        locked_by,
+        sent_s - row.waited_s,
+    )
 
 
 def token_parameters(tokens: Sequence[Token]) -> Parameters:
@@ -138,12 +153,11 @@ def settled(
     chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch if s.chain}
     started, due = list[Job](), list[str]()
     for row in lanes:
-        _, destination, _, entity_key, *_, is_started = row
-        if is_started:
-            started.append(_job(row, locked_by, sent_s, chained[destination, entity_key]))
+        if row.started:
+            started.append(_job(row, locked_by, sent_s, chained[row.destination, row.entity_key]))
         else:
-            due.append(destination)
-    return Settled(frozenset(batch[ordinal - 1].job.token for (ordinal,) in rows), started, due)
+            due.append(row.destination)
+    return Settled(frozenset(batch[row.ordinal - 1].job.token for row in rows), started, due)
 
 
 def policy_parameters(destinations: Sequence[Destination]) -> Parameters:

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters, Row
+from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs
 from tests.integration.cli.conftest import (

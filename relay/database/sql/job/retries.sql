@@ -29,7 +29,7 @@ described AS MATERIALIZED (
            ) a ON true
 )
 SELECT d.id, d.destination, d.topic, d.entity_key, f.matches, d.ordinal = %(width)s AS more, d.priority,
-       true AS retry, d.run_at::text AS run_at
+       true AS retry, d.run_at::text AS exact_run_at
   FROM described d
  CROSS JOIN LATERAL (
        SELECT coalesce(

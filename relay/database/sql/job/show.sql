@@ -18,9 +18,11 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, 
        extract(epoch FROM j.locked_until - now())::float8 AS lease_left_s,
        d.name IS NOT NULL AND d.retired_at IS NULL AS registered, d.paused_why,
        ahead.jobs AS ahead,
-       h.id, h.status, h.attempts, h.max_attempts, extract(epoch FROM h.run_at - now())::float8,
-       split_part(h.locked_by, ' ', 1) AS locked_by, h.finished_at, h.detail,
-       o.at, o.actor, o.verb, o.detail ->> 'why'
+       h.id AS holder_id, h.status AS holder_status, h.attempts AS holder_attempts,
+       h.max_attempts AS holder_max_attempts, extract(epoch FROM h.run_at - now())::float8 AS holder_due_in_s,
+       split_part(h.locked_by, ' ', 1) AS holder_locked_by, h.finished_at AS holder_finished_at,
+       h.detail AS holder_detail,
+       o.at AS operation_at, o.actor AS operation_actor, o.verb AS operation_verb, o.detail ->> 'why' AS operation_why
   FROM outbox.job j
   LEFT JOIN outbox.destination d ON d.name = j.destination
   LEFT JOIN LATERAL (

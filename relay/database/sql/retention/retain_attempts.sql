@@ -16,4 +16,4 @@ WITH deleted AS (
      WHERE a.job_id = old.job_id AND a.claim = old.claim
     RETURNING a.failed_at
 )
-SELECT count(*)::integer, max(d.failed_at) FROM deleted d
+SELECT count(*)::integer AS rows, max(d.failed_at) AS up_to FROM deleted d

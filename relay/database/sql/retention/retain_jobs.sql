@@ -18,4 +18,4 @@ WITH deleted AS (
               FOR UPDATE SKIP LOCKED))
     RETURNING j.finished_at
 )
-SELECT count(*)::integer, max(d.finished_at) FROM deleted d
+SELECT count(*)::integer AS rows, max(d.finished_at) AS up_to FROM deleted d

@@ -26,4 +26,4 @@ deleted AS (
                   ) l
             WHERE s.destination = ANY (%(destinations)s::text[])))
 )
-SELECT least(count(*), %(limit)s::bigint)::integer, max(s.finished_at) FROM scanned s
+SELECT least(count(*), %(limit)s::bigint)::integer AS rows, max(s.finished_at) AS up_to FROM scanned s
