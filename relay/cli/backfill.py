@@ -11,8 +11,8 @@ from relay.cli.runner import actor, async_command, load_settings, open_database,
 from relay.config import Settings
 from relay.errors import RelayError
 from relay.operator.backfill import Backfiller
-from relay.operator.bulk import Selection
 from relay.operator.registry import no_such_destination
+from relay.operator.selection import Selection
 from relay.rules.text import counted, escaped
 from relay.rules.times import TimeRange
 

@@ -10,9 +10,10 @@ from relay.cli import output
 from relay.cli.runner import load_settings, open_database, remark, report_on_error, require_confirmation, stop_on_signal
 from relay.config import Settings
 from relay.database.connection.pool import Database
-from relay.operator.bulk import Bulk, Selection, resolve_range
+from relay.operator.bulk import Bulk
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.registry import Destinations
+from relay.operator.selection import Selection, resolve_range
 from relay.rules.redrive import Report
 from relay.rules.text import counted
 from relay.rules.times import TimeRange

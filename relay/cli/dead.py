@@ -17,8 +17,8 @@ from relay.cli.options import (
     json_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
-from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
+from relay.operator.selection import Selection
 
 _FILTER_OPTIONS = (*filter_options("Died"), error_option)
 _CHANGE_OPTIONS = (

@@ -18,13 +18,13 @@ from relay.cli.options import (
     not_blank,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database, remark
-from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import REACH, Jobs
 from relay.operator.listing import SORTS, STATUSES, list_jobs, parse_cursor
 from relay.operator.registry import Destinations
 from relay.operator.retries import Retries
+from relay.operator.selection import IndexPosition, Selection
 from relay.rules.text import counted
 
 

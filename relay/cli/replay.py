@@ -23,8 +23,8 @@ from relay.cli.runner import (
     remark,
     require_confirmation,
 )
-from relay.operator.bulk import Selection
 from relay.operator.replays import RATE_PER_S, Replays
+from relay.operator.selection import Selection
 from relay.rules.text import counted
 
 _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))

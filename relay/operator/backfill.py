@@ -25,10 +25,10 @@ from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill_steps import Steps
-from relay.operator.bulk import Selection
 from relay.operator.merge import Merge
 from relay.operator.registry import Backfill, Destinations, no_such_destination, refuse_older
 from relay.operator.replays import Replays
+from relay.operator.selection import Selection
 from relay.rules.times import TimeRange
 
 # How many jobs of all destinations one step scans.

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from relay.database.connection.pool import Database
 from relay.errors import StoppedError
-from relay.operator.bulk import Selection
+from relay.operator.selection import Selection
 from relay.rules.text import counted
 
 _POLL_S = 0.05

@@ -1,106 +1,21 @@
-"""Selects many jobs and changes them in small transactions."""
+"""Changes the selected jobs in small transactions."""
 
 import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
-from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
 from relay.database.connection.pool import Database
-from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.database.store import lanes
 from relay.database.store.bisect import Apply, bisect
 from relay.errors import StoppedError
+from relay.operator.selection import IndexPosition, Selection, Walk
 from relay.rules.redrive import JobSummary, Report, explain
-from relay.rules.times import TimeRange
 
 _BATCH = 100
-# How many jobs one statement scans.
-WIDTH = 1_000
-
-
-@dataclass(frozen=True, slots=True)
-class Selection:
-    """The jobs with these ids; without ids, the jobs that match every filter. None matches everything.
-
-    `topic` is a topic or a pattern, as in a subscription. `since` and `until` bound the time when a dead letter died or
-    a waiting job was inserted; a timedelta counts back from the database's now(). `error` is part of the last attempt's
-    error class and detail, in upper or lower case. `idempotency_key` selects jobs for an erasure. `limit` keeps the
-    first jobs by destination and id. `unrouted` selects jobs without a subscriber instead of jobs that wait for a
-    destination.
-    """
-
-    ids: tuple[int, ...] = ()
-    destination: str | None = None
-    topic: str | None = None
-    entity_key: str | None = None
-    since: datetime | timedelta | None = None
-    until: datetime | timedelta | None = None
-    error: str | None = None
-    idempotency_key: str | None = None
-    limit: int | None = None
-    unrouted: bool = False
-
-    def bounds(self, now: datetime) -> tuple[datetime | None, datetime | None]:
-        """Returns `since` and `until` as times; a timedelta counts back from `now`."""
-        since, until = (now - at if isinstance(at, timedelta) else at for at in (self.since, self.until))
-        return since, until
-
-    def time_range(self, now: datetime) -> TimeRange | None:
-        """Returns the `bounds` to show to the operator; None if there are none."""
-        return None if self.since is None and self.until is None else TimeRange(*self.bounds(now))
-
-    @property
-    def filters(self) -> dict[str, object]:
-        """The parameters of the filters that apply to every kind of job."""
-        names = ("destination", "topic", "entity_key", "since", "until", "idempotency_key")
-        return {name: getattr(self, name) for name in names}
-
-
-async def resolve_range(database: Database, selection: Selection) -> tuple[Selection, TimeRange | None]:
-    """Returns the selection with its ages as times of the database's clock, and its range if it has one."""
-    [[(now,)]] = await database.transact(("now", {}))
-    since, until = selection.bounds(now)
-    return replace(selection, since=since, until=until), selection.time_range(now)
-
-
-class IndexPosition(NamedTuple):
-    """The job after which a statement continues, under the names of its parameters."""
-
-    after_id: int = 0
-    after_destination: str | None = ""
-    after_entity_key: str | None = ""
-    after_priority: int = -1
-    after_retry: bool = False
-    after_run_at: str = "-infinity"
-
-    @classmethod
-    def of(cls, row: Row) -> "IndexPosition":
-        """Returns the position of the job in a row of jobs.sql or retries.sql."""
-        return cls(row.id, row.destination, row.entity_key, row.priority, row.retry, row.exact_run_at)
-
-
-class Walk(NamedTuple):
-    """A statement that finds selected jobs, its filters, and where its first run starts.
-
-    `fits` tells whether a job that it has found is selected and can still be changed.
-    """
-
-    statement: str
-    filters: Parameters
-    start: IndexPosition = IndexPosition()
-    fits: Callable[[JobSummary], bool] = lambda _: True
-
-
-def walk_of(
-    walk: str, selection: Selection, start: IndexPosition, fits: Callable[[JobSummary], bool], **filters: object
-) -> Walk:
-    """Returns one of the walks of jobs.sql, in steps of 1,000 jobs. `filters` replace those of the selection."""
-    found = {**selection.filters, "status": None, "error": selection.error, "ids": [], "walk": walk, "by_end": False}
-    return Walk("jobs", {**found, "most": WIDTH, "width": WIDTH, **filters}, start, fits)
 
 
 class How(TypedDict, total=False):

@@ -3,8 +3,9 @@
 from functools import partial
 from typing import Unpack
 
-from relay.operator.bulk import Bulk, How, IndexPosition, Selection, Walk, discard_jobs, walk_of
+from relay.operator.bulk import Bulk, How, discard_jobs
 from relay.operator.registry import Destinations
+from relay.operator.selection import IndexPosition, Selection, Walk, walk_of
 from relay.rules.redrive import CANCELLABLE, JobSummary, Report, cancellable
 
 # The count of running jobs stops here; see count_running.sql.

@@ -6,18 +6,9 @@ from functools import partial
 from typing import Unpack
 
 from relay.errors import RelayError
-from relay.operator.bulk import (
-    Bulk,
-    How,
-    IndexPosition,
-    Selection,
-    Walk,
-    discard_jobs,
-    make_due,
-    resolve_range,
-    walk_of,
-)
+from relay.operator.bulk import Bulk, How, discard_jobs, make_due
 from relay.operator.jobs import JobDetails, Jobs
+from relay.operator.selection import IndexPosition, Selection, Walk, resolve_range, walk_of
 from relay.rules.redrive import JobSummary, Report, accepted
 from relay.rules.times import TimeRange
 

@@ -6,7 +6,8 @@ from typing import Unpack
 
 from relay.database.statements import Parameters
 from relay.database.store import lanes
-from relay.operator.bulk import Bulk, Changed, How, IndexPosition, Selection, Walk, walk_of
+from relay.operator.bulk import Bulk, Changed, How
+from relay.operator.selection import IndexPosition, Selection, Walk, walk_of
 from relay.rules.redrive import JobSummary, Report, erasable
 
 # How many rows one statement scans.

@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.model.delivery import JobStatus
-from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.jobs import MOST, REACH
 from relay.operator.payloads import matching_payloads
+from relay.operator.selection import IndexPosition, Selection
 from relay.rules.times import EARLIEST, LATEST, TimeRange
 
 # The statuses of outbox.job, and the index that finds their jobs. Jobs in the others are found by id.

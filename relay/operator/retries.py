@@ -3,7 +3,8 @@
 from functools import partial
 from typing import Unpack
 
-from relay.operator.bulk import WIDTH, Bulk, How, Selection, Walk, make_due
+from relay.operator.bulk import Bulk, How, make_due
+from relay.operator.selection import WIDTH, Selection, Walk
 from relay.rules.redrive import Report, retryable, waits_for_retry
 
 

@@ -23,8 +23,8 @@ from relay.database.store.jobs import Store
 from relay.local.sandbox import Sandbox
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
-from relay.operator.bulk import IndexPosition, Selection, walk_of
 from relay.operator.dead_letters import BEHIND_CAP
+from relay.operator.selection import IndexPosition, Selection, walk_of
 from relay.operator.status import COUNTED, COUNTED_OF_EACH, LANES_SHOWN, LANES_WALKED, share
 from tests.bench.rig import Rig
 from tests.integration.database.backlog import freeze

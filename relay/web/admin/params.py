@@ -4,9 +4,9 @@ from collections.abc import Collection, Mapping, Sequence
 
 from starlette.exceptions import HTTPException
 
-from relay.operator.bulk import IndexPosition, Selection
 from relay.operator.dead_letters import Position
 from relay.operator.listing import parse_cursor
+from relay.operator.selection import IndexPosition, Selection
 from relay.rules.times import parse_duration, parse_time
 
 FILTERS = ("destination", "topic", "entity", "since", "until", "error")

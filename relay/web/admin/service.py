@@ -8,7 +8,7 @@ from starlette.exceptions import HTTPException
 
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, Role
-from relay.operator.bulk import Bulk, IndexPosition, Selection
+from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.configured import DestinationView, configured
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position
@@ -20,6 +20,7 @@ from relay.operator.registry import Destinations, Operation
 from relay.operator.replays import Replays
 from relay.operator.retries import Retries
 from relay.operator.route import Routed, route
+from relay.operator.selection import IndexPosition, Selection
 from relay.operator.status import LiveReplica, WaitingLane
 from relay.operator.tail import EndedAttempt, newest
 from relay.operator.traffic import Step, traffic

@@ -4,8 +4,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.operator import listing
-from relay.operator.bulk import Selection
 from relay.operator.listing import list_jobs, parse_cursor
+from relay.operator.selection import Selection
 from tests.integration.cli.conftest import Insert, Relay
 
 

@@ -15,12 +15,12 @@ from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill import Backfiller
-from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.jobs import Jobs as SingleJobs
 from relay.operator.registry import Destinations
 from relay.operator.replays import Plan, Replays
 from relay.operator.route import Routed, route
+from relay.operator.selection import Selection
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done
 

@@ -16,9 +16,9 @@ from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill import Backfiller
-from relay.operator.bulk import Selection
 from relay.operator.registry import Backfill, Destinations
 from relay.operator.replays import Replays
+from relay.operator.selection import Selection
 from tests.integration.database.jobs import Jobs, claim, dead, done, retry
 from tests.integration.database.test_backfill import CONTENT, ENQUEUE, Begin, DeadError, begin  # noqa: F401 - a fixture
 

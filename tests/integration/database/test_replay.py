@@ -12,9 +12,9 @@ from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.maintenance.replay import Replayer
 from relay.model.delivery import Job
-from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.replays import Replay, Replays
+from relay.operator.selection import Selection
 from relay.rules.times import instant
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate

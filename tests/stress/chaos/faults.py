@@ -9,8 +9,8 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
+from relay.operator.selection import Selection
 from tests.stress.chaos.crash import crash
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.receiver import Receiver

@@ -8,9 +8,9 @@ from psycopg import AsyncConnection
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.errors import RelayError
-from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.jobs import Jobs
+from relay.operator.selection import Selection
 from tests.stress.histories.replica import Record
 
 _DEAD = b"SELECT id FROM outbox.job WHERE destination = %s AND status = 'dead' ORDER BY id"

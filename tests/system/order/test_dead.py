@@ -10,10 +10,10 @@ from relay.database.connection.pool import Database
 from relay.database.store import rows
 from relay.database.store.jobs import Store
 from relay.errors import RelayError
-from relay.operator.bulk import Selection
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.jobs import Jobs as Operator
 from relay.operator.registry import Destinations
+from relay.operator.selection import Selection
 from relay.rules.request import headers
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, dead, done, webhook

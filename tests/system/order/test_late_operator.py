@@ -15,10 +15,10 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
-from relay.operator.bulk import Selection
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.jobs import Jobs as Operator
+from relay.operator.selection import Selection
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry
 from tests.system.order.lane import deliver
 from tests.system.order.pauses import stops
