@@ -19,9 +19,17 @@ from typing import NoReturn
 import click
 
 from relay import __version__
-from relay.cli import operate, output
+from relay.cli import output
+from relay.cli.backfill import backfill
+from relay.cli.dead import dead
+from relay.cli.destination import pause, ping, resume
+from relay.cli.ids import advance_ids
+from relay.cli.job import job
 from relay.cli.listen import listen
+from relay.cli.observe import operations, status, tail
 from relay.cli.options import json_option
+from relay.cli.replay import replay
+from relay.cli.route import route
 from relay.cli.runner import (
     actor,
     async_command,
@@ -202,7 +210,8 @@ def demo(seconds: int, as_json: bool) -> None:
         fail(error)
 
 
-for _command in (listen, *operate.COMMANDS):
+_COMMANDS = (listen, status, job, dead, replay, backfill, route, ping, pause, resume, tail, operations, advance_ids)
+for _command in _COMMANDS:
     main.add_command(_command)
 
 

@@ -1,0 +1,113 @@
+"""The commands that act on one destination: `ping`, `pause` and `resume`."""
+
+import click
+
+from relay.cli import output
+from relay.cli.options import (
+    all_of,
+    by_option,
+    destination_argument,
+    dry_run_option,
+    duration,
+    json_option,
+    not_blank,
+    why_option,
+)
+from relay.cli.runner import async_command, load_settings, open_database, remark
+from relay.database.connection.faults import ERRORS, explained
+from relay.errors import RelayError
+from relay.operator.registry import Destinations
+from relay.rules.text import escaped
+
+
+@click.command()
+@destination_argument
+@all_of(dry_run_option, by_option, why_option, json_option)
+@async_command
+async def ping(
+    context: click.Context, *, destination: str, dry_run: bool, by: str, why: str | None, as_json: bool
+) -> int:
+    """Send DESTINATION a signed test delivery, and explain the outcome.
+
+    It has the topic relay.ping, and is sent once, from this machine, even if the destination is paused. Exits with 1
+    unless the response is 2xx. With --dry-run, print the request without credentials, and send nothing.
+
+    \b
+    Example: relay ping billing
+    """
+    from relay.operator import ping as sending  # noqa: PLC0415 - see relay.cli.main.run
+
+    settings = load_settings(context)
+    if dry_run:
+        request = sending.request(settings.resolved_destinations(), destination)
+        click.echo(output.as_json(request) if as_json else request.text)
+        return 0
+    pinged = await sending.ping(settings.resolved_destinations(), destination)
+    click.echo(output.as_json(pinged) if as_json else output.ping_text(pinged))
+    try:
+        async with open_database(settings) as database:
+            await sending.record(database, pinged, actor=by, why=why)
+    except (RelayError, *ERRORS) as error:
+        remark(f"not recorded in the audit log: {explained(error)}")
+    return 0 if pinged.delivered else 1
+
+
+@click.command()
+@destination_argument
+@click.option(
+    "--why",
+    default="paused by an operator",
+    show_default=True,
+    callback=not_blank,
+    help="The reason, shown by `relay status`.",
+)
+@click.option("--for", "for_s", metavar="DURATION", callback=duration, help="End the pause after 30m, 2h, 7d …")
+@all_of(dry_run_option, by_option)
+@async_command
+async def pause(
+    context: click.Context, *, destination: str, why: str, for_s: float | None, dry_run: bool, by: str
+) -> None:
+    """Stop every replica from sending to DESTINATION. Its jobs wait, and no attempt is charged.
+
+    This replaces the reason and the end of an earlier pause: without --for, the pause lasts until `relay resume`.
+
+    \b
+    Example: relay pause billing --for 2h --why "their maintenance"
+    """
+    settings = load_settings(context)
+    async with open_database(settings) as database:
+        registry = Destinations(database, actor=by)
+        await registry.refuse_unknown(destination, settings.destinations)
+        if dry_run:
+            click.echo(escaped((await registry.forecast(destination, "pause")).sentence))
+            return
+        paused = await registry.pause(destination, why, for_s=for_s)
+    click.echo(output.paused_text(destination, paused))
+
+
+@click.command()
+@destination_argument
+@click.option("--now", is_flag=True, help="Also end the waits of open circuit breakers and of a Retry-After.")
+@all_of(dry_run_option, by_option, why_option)
+@async_command
+async def resume(
+    context: click.Context, *, destination: str, now: bool, dry_run: bool, by: str, why: str | None
+) -> None:
+    """Let every replica send to DESTINATION again.
+
+    With --now, each replica sends one request within 5 s, even if its circuit breaker is open or the receiver asked for
+    a longer wait. If it succeeds, the replica sends more.
+
+    \b
+    Example: relay resume --now billing
+    """
+    settings = load_settings(context)
+    async with open_database(settings) as database:
+        registry = Destinations(database, actor=by)
+        await registry.refuse_unknown(destination, settings.destinations)
+        if dry_run:
+            click.echo(escaped((await registry.forecast(destination, "resume", now=now)).sentence))
+            return
+        was_paused = await registry.resume(destination, now=now, why=why)
+    probes = "; every replica sends it a request within 5 s" if now else ""
+    click.echo(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")

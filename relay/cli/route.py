@@ -1,0 +1,47 @@
+"""`relay route`: routes the jobs that had no subscriber."""
+
+import asyncio
+
+import click
+
+from relay.cli import output
+from relay.cli.options import (
+    by_option,
+    dry_run_option,
+    json_option,
+    topic_option,
+    why_option,
+)
+from relay.cli.runner import async_command, load_settings, open_database, remark, report_on_error, stop_on_signal
+from relay.operator.route import Routed
+from relay.operator.route import route as route_unrouted
+
+
+@click.command()
+@topic_option
+@dry_run_option
+@by_option
+@why_option
+@json_option
+@async_command
+async def route(
+    context: click.Context, *, topic: str | None, dry_run: bool, by: str, why: str | None, as_json: bool
+) -> int:
+    """Route unrouted jobs to the current subscribers of their topic, in id order.
+
+    A job keeps its id for the first destination by name; the copies for the others get new ids and the same key.
+    With --dry-run, also list the topics of the unrouted jobs, the number of jobs and the subscribers of each.
+
+    \b
+    Example: relay sync && relay route --topic "order.*" --dry-run
+    """
+    routed, stop = Routed(dry_run), asyncio.Event()
+    text = output.as_json if as_json else output.routed_text
+    async with open_database(load_settings(context)) as database:
+        with stop_on_signal(stop), report_on_error(lambda: text(routed)):
+            await route_unrouted(database, routed, actor=by, topic=topic, why=why, stop=stop)
+    click.echo(text(routed))
+    if routed.left:
+        reason = "another session holds the row lock of the job, or of an earlier job of its entity; try again"
+        remark(f"{routed.left} not routed: {reason}")
+    return 5 if routed.left else 0
