@@ -15,6 +15,7 @@ from relay.cli.runner import async_command, load_settings, open_database, stop_o
 from relay.cli.status_output import destination_text, status_text
 from relay.config.resolve import resolve_destination
 from relay.errors import RelayError
+from relay.operator.audit import audit_log
 from relay.operator.configured import DestinationView, configured
 from relay.operator.registry import Destinations, no_such_destination
 from relay.operator.tail import tail as follow
@@ -93,7 +94,7 @@ async def operations(
     Example: relay operations --destination billing --limit 20
     """
     async with open_database(load_settings(context)) as database:
-        found = await Destinations(database).operations(destination=destination, job_id=job_id, limit=limit)
+        found = await audit_log(database, destination=destination, job_id=job_id, limit=limit)
     if as_json:
         for each in found:
             click.echo(output.as_json(each))

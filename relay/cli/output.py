@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from relay.operator.audit import Operation
 from relay.operator.check import Finding
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
 from relay.operator.jobs import JobDetails
 from relay.operator.listing import ListedJob
-from relay.operator.registry import Operation, Paused, Synced
+from relay.operator.registry import Paused, Synced
 from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment

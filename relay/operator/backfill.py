@@ -24,9 +24,10 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.model.destination import Destination
+from relay.operator.backfill_state import Backfill, all_backfills
 from relay.operator.backfill_steps import Steps
 from relay.operator.merge import Merge
-from relay.operator.registry import Backfill, Destinations, no_such_destination, refuse_older
+from relay.operator.registry import Destinations, no_such_destination, refuse_older
 from relay.operator.replays import Replays
 from relay.operator.selection import Selection
 from relay.rules.times import TimeRange
@@ -127,7 +128,7 @@ class Backfiller:
 
     async def state(self, name: str) -> Backfill | None:
         """Returns the backfill of a destination, ended or not."""
-        return next((each for each in await self._registry.backfills() if each.destination == name), None)
+        return next((each for each in await all_backfills(self._database) if each.destination == name), None)
 
     def _merge(self, name: str, source: str) -> Merge:
         return Merge(self._database, self._steps, destination=name, source=source, actor=self._actor)
@@ -141,7 +142,7 @@ class Backfiller:
             raise RelayError(f"{name} cannot be backfilled from itself; `relay replay` sends its jobs again")
         if known[source].retired:
             raise RelayError(f"{source} is retired: no new jobs are routed to it")
-        for each in await self._registry.backfills():
+        for each in await all_backfills(self._database):
             if each.destination == source and not each.ended:
                 raise RelayError(f"{source} is being backfilled itself; try again after it")
             if each.source == name and not each.ended:

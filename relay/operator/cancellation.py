@@ -3,8 +3,8 @@
 from functools import partial
 from typing import Unpack
 
+from relay.operator.backfill_state import being_backfilled
 from relay.operator.bulk import Bulk, How, discard_jobs
-from relay.operator.registry import Destinations
 from relay.operator.selection import IndexPosition, Selection, Walk, walk_of
 from relay.rules.redrive import CANCELLABLE, JobSummary, Report, cancellable
 
@@ -23,7 +23,7 @@ class WaitingJobs(Bulk):
         report = Report("cancel", how.get("dry_run", False))
         pinned = await self.pin(selection)
         await self._refuse_running(report, pinned)
-        backfilled = await Destinations(self._database).backfilled()
+        backfilled = await being_backfilled(self._database)
         parameters = {"verb": "cancel", "statuses": CANCELLABLE, "actor": self._actor, "why": how.get("why")}
         act = partial(discard_jobs, self._database, parameters)
         return await self._change(pinned, report, partial(cancellable, backfilled=backfilled), act, how)

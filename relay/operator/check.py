@@ -17,7 +17,8 @@ from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.errors import ConfigError, DatabaseUnavailableError
 from relay.http.sender import Sender
 from relay.model.destination import Destination, PrivateKey
-from relay.operator.registry import Backfill, Destinations, RegisteredDestination
+from relay.operator.backfill_state import Backfill, all_backfills
+from relay.operator.registry import Destinations, RegisteredDestination
 from relay.rules.fingerprints import described
 from relay.rules.signing import public_key
 from relay.rules.text import counted
@@ -138,7 +139,7 @@ async def _connected(
             yield _problem(each)
         if any(each.stops for each in found):
             return
-        missing, in_role = await registry.missing_privileges()
+        missing, in_role = await missing_privileges(database)
         if missing:
             yield Finding(
                 "privileges", "fault", f"this user lacks {'; '.join(missing)}: {_RESTORE if in_role else _GRANT}"
@@ -156,7 +157,7 @@ async def _connected(
         yield _registry(registered, destinations, names)
         for finding in _unserved(registered, await registry.served(), names):
             yield finding
-        unfinished = [_unfinished(each) for each in await registry.backfills() if not each.ended]
+        unfinished = [_unfinished(each) for each in await all_backfills(database) if not each.ended]
         for finding in (*unfinished, *await _disagreements(database)):
             yield finding
 
@@ -172,6 +173,12 @@ async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:
         for each in await catalog_problems(transaction):
             yield _problem(each)
     yield Finding("privileges", "fault", f"{refusal}: {_GRANT}")
+
+
+async def missing_privileges(database: Database) -> tuple[list[str], bool]:
+    """Returns the privileges that the connected role lacks, and whether it is a member of outbox_relay."""
+    [found] = await database.transact(("privileges", {}))
+    return [row.what for row in found], any(row.in_role for row in found)
 
 
 def _clocks(offset_s: float) -> Finding:

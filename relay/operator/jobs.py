@@ -11,7 +11,8 @@ from relay.database.row import Row
 from relay.database.store import lanes
 from relay.errors import RelayError
 from relay.model.delivery import JobStatus
-from relay.operator.registry import Destinations, Operation
+from relay.operator.audit import Operation
+from relay.operator.backfill_state import being_backfilled
 from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
 from relay.rules.redrive import CANCELLABLE
@@ -131,7 +132,7 @@ class Jobs:
         if not found:
             raise RelayError(f"there is no job {job_id}")
         [(destination, entity_key, was)] = found
-        if destination in await Destinations(self._database).backfilled():
+        if destination in await being_backfilled(self._database):
             raise RelayError(f"a backfill of {destination} would copy job {job_id} again; cancel it after that")
         if dry_run:
             if was in {"running", "done", "discarded"}:

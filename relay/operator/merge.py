@@ -19,8 +19,8 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
+from relay.operator.backfill_state import Backfill
 from relay.operator.backfill_steps import Steps
-from relay.operator.registry import Backfill
 from relay.rules.text import counted
 from relay.rules.times import instant
 

@@ -1,10 +1,9 @@
-"""The registry of destinations, and the audit log. The pipeline uses neither."""
+"""The registry of destinations: registers, retires, pauses and resumes them. The pipeline does not use it."""
 
 import difflib
-import shlex
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Literal
 
 from relay.database.connection.pool import Database
@@ -13,8 +12,9 @@ from relay.database.store.bisect import bisect
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
 from relay.model.destination import Destination
-from relay.operator.status import Forecast, Remaining, Status, forecast, remaining, status
-from relay.rules.text import counted
+from relay.operator.backfill_state import being_backfilled
+from relay.operator.leftovers import Inherited, Remaining, remaining
+from relay.operator.status import Forecast, Status, forecast, status
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,35 +27,6 @@ class RegisteredDestination:
     generation: int
     retired: bool
     paused: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Inherited:
-    """The jobs that a destination finds under its name, inserted `until` it was registered.
-
-    They may have been meant for an earlier destination of that name. A count of `cap` means "or more".
-    """
-
-    destination: str
-    waiting: int
-    running: int
-    dead: int
-    cap: int
-    until: datetime
-
-    @property
-    def sentence(self) -> str:
-        """What is inherited, and the commands that concern these jobs and no newer ones."""
-        counts = ((self.waiting, "waiting job"), (self.running, "running job"), (self.dead, "dead letter"))
-        jobs = ", ".join(counted(number, noun, cap=self.cap) for number, noun in counts if number)
-        these = shlex.join(("--destination", self.destination, "--until", self.until.astimezone(UTC).isoformat()))
-        advice = [f"`relay job list {these}` lists them"]
-        if self.waiting:
-            advice.append(f"`relay job cancel {these}` cancels the waiting jobs")
-        if self.dead:
-            advice.append(f"`relay dead discard {these}` discards the dead letters")
-        inherits = f"{self.destination} inherits {jobs} from before this registration, for the URL that it has now"
-        return f"{inherits}: {'; '.join(advice)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,43 +58,6 @@ class Synced:
     not_configured: list[str]
     left: list[Remaining]
     inherited: list[Inherited]
-
-
-@dataclass(frozen=True, slots=True)
-class Operation:
-    """One entry of the audit log: what `actor`, a person or a replica, did to a job or a destination.
-
-    The keys of `detail` depend on the verb: `why`, `was`, `marked`, `topics`, `generation` …
-    """
-
-    id: int
-    at: datetime
-    actor: str
-    verb: str
-    destination: str | None
-    job_id: int | None
-    detail: Mapping[str, object]
-
-
-@dataclass(frozen=True, slots=True)
-class Backfill:
-    """A backfill of `destination` with the jobs of `source`, and which of its steps are done.
-
-    Only a merge has a `phase`, and `late` copies; see `relay.operator.merge`. `pause_why` is the reason of the pause
-    that the destination has after the backfill.
-    """
-
-    destination: str
-    source: str
-    registered: bool
-    cut: bool
-    copied: int
-    ended: bool
-    aborted: bool
-    phase: Literal["check", "copy", "move", "undo"] | None
-    late: int
-    since: datetime | None
-    pause_why: str | None
 
 
 class Destinations:
@@ -225,23 +159,8 @@ class Destinations:
         return forecast(await self.status(), destination, verb, now=now)
 
     async def _refuse_backfilled(self, destination: str) -> None:
-        if destination in await self.backfilled():
+        if destination in await being_backfilled(self._database):
             raise RelayError(f"{destination} is being backfilled, and is resumed when that ends")
-
-    async def backfilled(self) -> set[str]:
-        """Returns the destinations whose backfill has not ended."""
-        return {each.destination for each in await self.backfills() if not each.ended}
-
-    async def backfills(self) -> list[Backfill]:
-        """Returns every backfill, also ended ones."""
-        [rows] = await self._database.transact(("backfills", {}))
-        return [row.into(Backfill) for row in rows]
-
-    async def operations(self, *, destination: str | None, job_id: int | None, limit: int) -> list[Operation]:
-        """Returns at most `limit` entries of the audit log, newest first. None matches everything."""
-        filters = {"destination": destination, "job_id": job_id, "limit": limit}
-        [rows] = await self._database.transact(("operations", filters))
-        return [row.into(Operation) for row in rows]
 
     async def status(self) -> Status:
         """Returns a snapshot of the outbox."""
@@ -250,12 +169,7 @@ class Destinations:
     async def served(self) -> set[str] | None:
         """Returns the destinations that a live replica has, or None if no replica is live."""
         replicas, conditions = await self._database.transact(("replicas", {}), ("conditions", {"destinations": None}))
-        return {row[0] for row in conditions} if replicas else None
-
-    async def missing_privileges(self) -> tuple[list[str], bool]:
-        """Returns the privileges that the connected role lacks, and whether it is a member of outbox_relay."""
-        [found] = await self._database.transact(("privileges", {}))
-        return [row.what for row in found], any(row.in_role for row in found)
+        return {row.name for row in conditions} if replicas else None
 
 
 def no_such_destination(destination: str, known: Collection[str]) -> str:

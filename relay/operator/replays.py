@@ -10,6 +10,7 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.errors import RelayError
+from relay.operator.backfill_state import all_backfills
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection
 from relay.rules.text import counted, escaped
@@ -103,7 +104,8 @@ class Replays:
         await registry.refuse_unknown(name, self._configured)
         if any(each.retired for each in await registry.registered() if each.name == name):
             raise RelayError(f"{name} is retired: no replica sends to it")
-        if any(name in {each.source, each.destination} and not each.ended for each in await registry.backfills()):
+        backfills = await all_backfills(self._database)
+        if any(name in {each.source, each.destination} and not each.ended for each in backfills):
             raise RelayError(f"{name} cannot be replayed while a backfill copies its jobs")
         [[(now,)], [(kept_since,)]] = await self._database.transact(("now", {}), ("oldest_done", {}))
         since, until = selection.bounds(now)

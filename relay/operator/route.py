@@ -8,7 +8,7 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.store.bisect import bisect
 from relay.errors import RelayError, StoppedError
-from relay.operator.registry import Backfill
+from relay.operator.backfill_state import Backfill
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
 _WIDTH = 100

@@ -1,6 +1,5 @@
 """A snapshot of the outbox: every destination, the lanes that have waited longest, and the live replicas."""
 
-from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Literal
 
@@ -100,31 +99,6 @@ class Status:
 
 
 @dataclass(frozen=True, slots=True)
-class Remaining:
-    """The unfinished jobs and dead letters of a retired destination. A count of `cap` means "or more"."""
-
-    destination: str
-    waiting: int
-    running: int
-    dead: int
-    cap: int
-
-    @property
-    def sentence(self) -> str:
-        """What remains, and what the operator can do about it."""
-        counts = ((self.waiting, "waiting job"), (self.running, "running job"), (self.dead, "dead letter"))
-        remaining = ", ".join(counted(number, noun, cap=self.cap) for number, noun in counts if number)
-        advice = []
-        if self.waiting or self.running:
-            advice.append("only replicas that still have it in their configuration deliver its jobs")
-        if self.waiting:
-            advice.append(f"`relay job cancel --destination {self.destination}` cancels the waiting jobs")
-        if self.dead:
-            advice.append(f"`relay dead discard --destination {self.destination}` discards the dead letters")
-        return f"{self.destination} is retired and still has {remaining}: {'; '.join(advice)}"
-
-
-@dataclass(frozen=True, slots=True)
 class Forecast:
     """The effect that a change would have. `changes` is false if nothing would change."""
 
@@ -189,16 +163,6 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
         effects.append("every replica would send it a request within 5 s")
     state = f"paused: {paused_why}" if paused_why else "not paused"
     return Forecast(changes=bool(effects), sentence="; ".join([f"{destination} is {state}", *effects]))
-
-
-def remaining(status: Status, retired: Collection[str]) -> list[Remaining]:
-    """Returns what remains of these retired destinations, without those that have nothing left."""
-    found = [
-        Remaining(each.name, each.due + each.later + each.blocked, each.running, each.dead, status.cap)
-        for each in status.destinations
-        if each.name in retired
-    ]
-    return [each for each in found if each.waiting or each.running or each.dead]
 
 
 def share(total: int, destinations: int, *, least: int = 1) -> int:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from relay.operator.registry import Operation
+from relay.operator.audit import Operation
 from relay.rules.request import valid_traceparent
 from relay.rules.why import FailedAttempt, JobState
 

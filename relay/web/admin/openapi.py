@@ -10,10 +10,10 @@ from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
 from relay.config.yaml_parser import LOADER
+from relay.operator.audit import Operation
 from relay.operator.jobs import Cancelled
 from relay.operator.listing import JobPage
 from relay.operator.ping import Pinged, PingRequest
-from relay.operator.registry import Operation
 from relay.operator.replays import Plan, Replay
 from relay.operator.route import Routed
 from relay.operator.status import Forecast

@@ -8,6 +8,7 @@ from starlette.exceptions import HTTPException
 
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, Role
+from relay.operator.audit import Operation, audit_log
 from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.configured import DestinationView, configured
@@ -16,7 +17,7 @@ from relay.operator.erasure import Erasure
 from relay.operator.jobs import Cancelled, JobDetails, Jobs, without_responses
 from relay.operator.listing import SORTS, STATUSES, JobPage, ListedJob, list_jobs
 from relay.operator.ping import Pinged, PingRequest, ping, record, request
-from relay.operator.registry import Destinations, Operation
+from relay.operator.registry import Destinations
 from relay.operator.replays import Replays
 from relay.operator.retries import Retries
 from relay.operator.route import Routed, route
@@ -229,7 +230,7 @@ class AdminService:
 
     async def operations(self, destination: str | None = None, *, job_id: int | None = None) -> list[Operation]:
         """Returns the newest OPERATIONS entries of the audit log: all, or those of a destination or a job."""
-        return await Destinations(self._database).operations(destination=destination, job_id=job_id, limit=OPERATIONS)
+        return await audit_log(self._database, destination=destination, job_id=job_id, limit=OPERATIONS)
 
     def _shows_payloads(self, role: Role | None) -> bool:
         return self._viewer_payloads or role == "admin"

@@ -16,7 +16,8 @@ from relay.database.store.jobs import Store
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill import Backfiller
-from relay.operator.registry import Backfill, Destinations
+from relay.operator.backfill_state import Backfill, all_backfills
+from relay.operator.registry import Destinations
 from relay.operator.replays import Replays
 from relay.operator.selection import Selection
 from tests.integration.database.jobs import Jobs, claim, dead, done, retry
@@ -145,7 +146,7 @@ async def test_late_jobs_are_refused_without_a_change_and_marked_with_force(merg
         await merging.run()
     assert await merging.jobs.value(ROWS) == before
     assert await merging.jobs.value(PAUSE, merging.name) is None
-    assert await merging.registry.backfills() == []
+    assert await all_backfills(merging.database) == []
 
     ended = await merging.run(force=True)
     assert (ended.copied, ended.late) == (3, 2)

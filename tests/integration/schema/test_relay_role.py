@@ -13,6 +13,7 @@ from relay.errors import RelayError
 from relay.model.claim import Range
 from relay.model.delivery import ErrorClass, Failure, Settlement
 from relay.model.destination import Destination, RetryPolicy
+from relay.operator.check import missing_privileges
 from relay.operator.registry import Destinations
 from tests.integration.database.jobs import settled_ids
 from tests.integration.schema.rows import Connection, insert
@@ -28,6 +29,7 @@ async def test_a_relay_may_run_each_of_its_statements(replica: Connection, name:
 
 async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connection) -> None:
     async with Database(make_conninfo(database, user="schema_relay"), name="relay-test") as connections:
+        assert await missing_privileges(connections) == ([], False)
         await operate(Destinations(connections))
         await insert(producer, entity_key="order-1")
         await insert(producer, entity_key="order-1")
@@ -39,7 +41,6 @@ async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connectio
 
 async def operate(registry: Destinations) -> None:
     """Runs every operation of the registry."""
-    assert await registry.missing_privileges() == ([], False)
     await registry.sync([Destination("shop", "", on_dead="skip")], generation=1, retire=[])
     await registry.sync([], generation=2, retire=["shop"])
     with pytest.raises(RelayError):
