@@ -123,8 +123,7 @@ class Store:
         released = {s.job.destination for s in batch if not (s.charged or s.pauses)}
         wakes = [("wake", {"destinations": sorted(released)})] if released else []
         sent_s = time.monotonic()
-        settle = "settle_done" if self.keep_done and all(s.status == "done" for s in batch) else "settle"
-        ours, *found = await self._database.transact((settle, outcomes), *advance, *events, *pauses, *wakes)
+        ours, *found = await self._database.transact(("settle", outcomes), *advance, *events, *pauses, *wakes)
         return rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s)
 
     async def renew(self, tokens: Sequence[Token]) -> tuple[set[int], set[int]]:

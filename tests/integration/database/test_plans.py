@@ -66,9 +66,7 @@ def in_flight(planner: Planner, destination: str) -> list[Job]:
     ]
 
 
-def settle(
-    destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *, keep_done: bool = True, name: str = "settle"
-) -> Case:
+def settle(destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *, keep_done: bool = True) -> Case:
     """Returns a settle of 64 jobs."""
 
     def parameters(planner: Planner) -> Parameters:
@@ -76,7 +74,7 @@ def settle(
         written = rows.outcome_parameters(batch, keep_done=keep_done)
         return {**written, **rows.failure_parameters(batch), "replica": "first"}
 
-    return Case(name, parameters, WRITES)
+    return Case("settle", parameters, WRITES)
 
 
 def settle_lanes(*, chain: bool) -> Case:
@@ -148,7 +146,6 @@ CASES = {
     "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
     "first_due": given("first_due", {}),
     "settle, no entity": settle("plain", (done, retry)),
-    "settle_done": settle("plain", (done,), name="settle_done"),
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
     "settle_lanes, chained": settle_lanes(chain=True),
     "settle_lanes, queued": settle_lanes(chain=False),

@@ -128,7 +128,7 @@ class History:
         outcomes = replica.outcomes()
         what = f"{replica.number} settles {[(s.job.id, s.status, s.holds_lane, s.chain) for s in outcomes]}"
         settler = self._harness.settlers[replica.number]
-        await self._begin(settler, lambda: replica.settle(outcomes), what, "settle", "settle_done", "settle_lanes")
+        await self._begin(settler, lambda: replica.settle(outcomes), what, "settle", "settle_lanes")
 
     async def _expire(self) -> None:
         replica = self.rng.choice([replica for replica in self._replicas if replica.held or replica.unknown])
@@ -209,7 +209,7 @@ class History:
                 settler,
                 lambda: replica.settle([outcome]),
                 f"0 settles {late.id}",
-                "settle_done",
+                "settle",
                 "settle_lanes",
                 stops=0.8,
             )

@@ -44,8 +44,6 @@ STOP_POINTS = (
           "FROM (SELECT * FROM due WHERE {gate} OFFSET 0) d\n            WHERE d.entity_key IS NULL\n"),
     Point("settle: outcome written", "settle", "SELECT s.ordinal FROM settled s\n",
           "SELECT s.ordinal FROM settled s WHERE {gate}\n"),
-    Point("settle: deliveries written", "settle_done", "RETURNING r.ordinal",
-          "RETURNING CASE WHEN {gate} THEN r.ordinal END"),
     Point("reclaim: expired jobs locked", "reclaim", "FROM expired e\n",
           "FROM (SELECT * FROM expired WHERE {gate} OFFSET 0) e\n"),
     Point("second statement: after its snapshot", "settle_lanes", "FROM lane l\n",
