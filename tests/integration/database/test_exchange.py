@@ -38,6 +38,11 @@ async def test_each_statement_returns_its_own_rows(exchange: Exchange) -> None:
     assert found == [[(3,)], [], [(2,)], [(7,), (8,)]]
 
 
+async def test_columns_are_read_by_name(exchange: Exchange) -> None:
+    [[first], [second]] = await exchange.run([(b"SELECT 1 AS a, 2 AS b", {}), (b"SELECT 3 AS b, 4, 5, 6 AS a", {})])
+    assert (first.a, first.b, second.a, second.b) == (1, 2, 6, 3)
+
+
 async def test_a_parameter_may_change_its_type(exchange: Exchange) -> None:
     for value in (1, "one", None, 1.5, [1], b"1", 1):
         assert await exchange.run([(ECHO, {"value": value})]) == [[(value,)]]
