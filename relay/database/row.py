@@ -33,9 +33,9 @@ def row_maker(columns: tuple[bytes | None, ...]) -> Callable[[Iterable[Any]], Ro
     """Returns the function that makes a row of a result with these column names, as libpq reports them."""
     # A column without a usable name, such as `?column?`, can be read only by its position.
     named = namedtuple("Row", [(name or b"").decode() for name in columns], rename=True)  # type: ignore[misc]  # noqa: PYI024
-    kind = type("Row", (named, Row), {"__slots__": ()})
-    # The named tuple's own constructor is written in Python, and would run for every claimed job.
-    return functools.partial(tuple.__new__, kind)
+    # Only its attributes are taken. Its constructor is written in Python, and would run for every claimed job.
+    attributes = {name: getattr(named, name) for name in ("_fields", *named._fields)}
+    return type("Row", (Row,), {"__slots__": (), **attributes})
 
 
 @functools.cache
