@@ -64,8 +64,13 @@ class _ArrayDumper(Dumper):
 
 
 def _pack_text(texts: Sequence[str | None]) -> list[bytes]:
-    encoded = [None if text is None else text.encode() for text in texts]
-    return [_NULL if each is None else _pack_length(len(each)) + each for each in encoded]
+    # A batch repeats a few texts, such as its statuses and its lease, so each is packed only once.
+    packed = dict.fromkeys(texts, _NULL)
+    for text in packed:
+        if text is not None:
+            encoded = text.encode()
+            packed[text] = _pack_length(len(encoded)) + encoded
+    return [packed[text] for text in texts]
 
 
 _ARRAYS: dict[type, _ArrayDumper] = {
