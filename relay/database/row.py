@@ -28,8 +28,11 @@ class Row(tuple[Any, ...]):
         return kind(**(columns | others))
 
 
+RowMaker = Callable[[Iterable[Any]], Row]
+
+
 @functools.cache
-def row_maker(columns: tuple[bytes | None, ...]) -> Callable[[Iterable[Any]], Row]:
+def row_maker(columns: tuple[bytes | None, ...]) -> RowMaker:
     """Returns the function that makes a row of a result with these column names, as libpq reports them."""
     # A column without a usable name, such as `?column?`, can be read only by its position.
     named = namedtuple("Row", [(name or b"").decode() for name in columns], rename=True)  # type: ignore[misc]  # noqa: PYI024

@@ -16,7 +16,7 @@ from psycopg.pq.abc import PGresult
 from psycopg.waiting import Wait
 
 from relay.database.connection.adapters import numbered
-from relay.database.row import Row, row_maker
+from relay.database.row import Row, RowMaker, row_maker
 from relay.database.statements import Parameters
 
 # Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
@@ -48,6 +48,8 @@ class Exchange:
         self._transformer = Transformer(connection)
         self._most_prepared = MOST_PREPARED if prepare else 0
         self._names: dict[_Variant, bytes] = {}
+        # By the text of the statement, which names its columns. Asking libpq each time would delay every claim.
+        self._row_makers: dict[bytes, RowMaker] = {}
 
     async def run(self, statements: Sequence[tuple[bytes, Parameters]]) -> list[list[Row]]:
         """Returns the rows of each statement.
@@ -62,7 +64,7 @@ class Exchange:
             if not self._connection.closed and self._pgconn.pipeline_status:
                 # A late reply would be read as the next query's result.
                 await self._connection.close()
-        return [self._rows(result) for result in results]
+        return [self._rows(text, result) for (text, _), result in zip(statements, results, strict=True)]
 
     def _bind(self, text: bytes, parameters: Parameters) -> _Bound:
         text, names = numbered(text)
@@ -120,13 +122,14 @@ class Exchange:
             pass
         return results
 
-    def _rows(self, result: PGresult) -> list[Row]:
+    def _rows(self, text: bytes, result: PGresult) -> list[Row]:
         if not result.ntuples:
             return []
         self._transformer.set_pgresult(result)
-        make_row = row_maker(tuple(map(result.fname, range(result.nfields))))
+        if text not in self._row_makers:
+            self._row_makers[text] = row_maker(tuple(map(result.fname, range(result.nfields))))
         try:
-            return self._transformer.load_rows(0, result.ntuples, make_row)
+            return self._transformer.load_rows(0, result.ntuples, self._row_makers[text])
         finally:
             # The transformer would keep the payloads in memory until the next statement.
             result.clear()
