@@ -97,7 +97,8 @@ class Settings(BaseSettings):
         Raises ConfigError with one line for each secret, header or file that cannot be used. If
         `replica.skip_broken_destinations` is set, it returns the valid destinations, and raises only if there is none.
         """
-        return self._resolved()[0]
+        destinations, _ = self._resolved()
+        return destinations
 
     def destination_names(self) -> frozenset[str]:
         """Return the names of all configured destinations, valid or not."""
@@ -105,8 +106,9 @@ class Settings(BaseSettings):
 
     def broken_destinations(self) -> dict[str, str]:
         """Return the problems of each skipped destination, one a line; raises as `resolved_destinations` does."""
+        _, skipped = self._resolved()
         broken: dict[str, list[KeyProblem]] = {}
-        for problem in self._resolved()[1]:
+        for problem in skipped:
             broken.setdefault(str(problem.destination), []).append(problem)
         return {name: str(self._origin.error(problems)) for name, problems in broken.items()}
 
