@@ -3,7 +3,7 @@
 --
 -- locks   the rows, after registry_lock.sql, so this statement's snapshot has their previous state.
 -- index   destination_pkey; backfill_pkey.
--- order   name, as given.
+-- order   the operations by name; without ORDER BY, their order would depend on the plan of the join.
 WITH registered AS (
     INSERT INTO outbox.destination AS d (name, topics, on_dead, generation)
     SELECT r.name, ARRAY(SELECT jsonb_array_elements_text(r.topics)), r.on_dead, %(generation)s
@@ -28,5 +28,6 @@ recorded AS (
                          FROM outbox.destination b
                         WHERE b.name = r.name AND b.retired_at IS NULL
                           AND (b.topics, b.on_dead) = (r.topics, r.on_dead))
+     ORDER BY r.name
 )
 SELECT r.name FROM registered r

@@ -3,6 +3,7 @@
 --
 -- locks   the rows, after registry_lock.sql.
 -- index   destination_pkey.
+-- order   the operations by name.
 WITH retired AS (
     UPDATE outbox.destination
        SET retired_at = now(), generation = %(generation)s
@@ -13,5 +14,6 @@ recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(actor)s::text, 'retire', r.name, jsonb_build_object('generation', %(generation)s::bigint)
       FROM retired r
+     ORDER BY r.name
 )
 SELECT r.name FROM retired r
