@@ -9,6 +9,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database, Transaction
 from relay.database.store import lanes
 from relay.database.store.bisect import bisect
+from relay.model.notification import Command
 
 # How often a replica looks for new replays. NOTIFY tells it earlier.
 _IDLE_S = 60.0
@@ -32,7 +33,7 @@ _HOLD_S = 60.0
 _START = ("", -(2**63))
 _NO_PROGRESS = {"jobs": 0, "delivered": 0, "dead": 0, "collected": False, "collected_up_to": None, "due_up_to": None}
 # The scouts learn when the next job becomes due.
-_SCOUT = {"destinations": [""]}
+_SCOUT = {"destinations": [Command.SCOUT.value]}
 
 
 class _Replay(NamedTuple):

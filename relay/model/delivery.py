@@ -173,13 +173,31 @@ class Settlement:
     duration_s: float | None = field(default=None, compare=False)
     answer: int | None = None
 
+    @property
+    def run_at_offset_s(self) -> float:
+        """The seconds that a settle adds to the database's now() to get the job's `run_at`.
+
+        The `run_at` of a pending job is when it is due again. That of a done job is when its attempt began, so its
+        offset is negative. A dead job keeps its `run_at`.
+        """
+        return -(self.duration_s or 0.0) if self.status == "done" else self.delay_s
+
     def with_chain(self) -> "Settlement":
         """Returns `dataclasses.replace(self, chain=True)`, in a fraction of its time."""
+        # The arguments are positional, because keywords would make the call about three times as slow.
         chain = True
         return Settlement(
-            self.job, self.status, self.delay_s, self.charged, self.holds_lane, self.pauses, chain, self.failure,
-            self.duration_s, self.answer,
-        )  # fmt: skip
+            self.job,
+            self.status,
+            self.delay_s,
+            self.charged,
+            self.holds_lane,
+            self.pauses,
+            chain,
+            self.failure,
+            self.duration_s,
+            self.answer,
+        )
 
 
 @_value

@@ -11,6 +11,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.operator.backfill_state import all_backfills
+from relay.model.notification import Command
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection
 from relay.rules.text import counted, escaped
@@ -25,7 +26,7 @@ _WIDTH = 10_000
 _LISTED = 100
 _NAMED = 5
 # Wakes the replicas' loop `replay`.
-_REPLAY = {"destinations": ["replay now"]}
+_REPLAY = {"destinations": [Command.REPLAY.value]}
 
 State = Literal["collecting", "sending", "stopping", "stopped", "done"]
 

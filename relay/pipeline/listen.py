@@ -12,7 +12,7 @@ from relay.telemetry import event
 
 
 class Listener:
-    """Calls `on_notify` with the destination of each NOTIFY, and `on_gap` whenever one may have been missed."""
+    """Calls `on_notify` with the payload of each NOTIFY, and `on_gap` whenever one may have been missed."""
 
     def __init__(
         self,

@@ -26,6 +26,7 @@ from relay.maintenance.sweep import Sweeper
 from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
+from relay.model.notification import Command
 from relay.pipeline.beat import Beat
 from relay.pipeline.claim import Claimer
 from relay.pipeline.deliver import Deliverer
@@ -225,15 +226,14 @@ class Replica:
             await self._fleet.leave(idle=bool(self._flag.raised))
 
     def _on_notify(self, payload: str) -> None:
-        """Passes a NOTIFY on to the loop that it is meant for.
-
-        The payload is usually the name of a destination, or empty, and goes to the claimer. No destination has a space
-        in its name, so a payload with a space is a command: "resume now" wakes the beat, and "replay now" the replay.
-        """
-        if " " in payload:
-            self.wake("beat" if payload == "resume now" else "replay")
-        else:
-            self._claimer.on_notify(payload)
+        """Passes a NOTIFY on to the loop that it is meant for."""
+        match payload:
+            case Command.RESUME:
+                self.wake("beat")
+            case Command.REPLAY:
+                self.wake("replay")
+            case _:
+                self._claimer.on_notify(payload)
 
     def _on_claimed(self, jobs: Sequence[Job], since_s: float) -> None:
         self._tally.claim(jobs, since_s)

@@ -65,7 +65,7 @@ async def _receive(connection: Connection, on_notify: Callable[[str], None], for
         try:
             pgconn.consume_input()
             while notify := pgconn.notifies():
-                # Anybody may send a NOTIFY, in the encoding of the database. Names of destinations are ASCII.
+                # Anybody may send a NOTIFY, in the encoding of the database. The relay's own payloads are ASCII.
                 on_notify(notify.extra.decode("ascii", "replace"))
         except psycopg.Error as error:
             loop.remove_reader(socket)

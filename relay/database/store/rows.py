@@ -105,7 +105,7 @@ def outcome_parameters(batch: Sequence[Settlement], *, keep_done: bool = True, p
         "keep_done": keep_done,
         "lock_timeout": "500ms" if patient else "20ms",
         "statuses": [s.status for s in batch],
-        "delays_s": [-(s.duration_s or 0.0) if s.status == "done" else s.delay_s for s in batch],
+        "delays_s": [s.run_at_offset_s for s in batch],
         "charged": [s.charged for s in batch],
         "holds_lane": [s.status == "pending" or s.holds_lane for s in batch],
         "answers": [s.answer and str(s.answer) for s in batch],
