@@ -4,7 +4,7 @@ import logging
 import random
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from relay.database.connection.pool import Database, Transaction
 from relay.database.schema.migration import Comparison, judge, migrations
@@ -42,7 +42,14 @@ class Sampler:
     """
 
     def __init__(
-        self, database: Database, tally: Tally, *, locked_by: str, clock: Clock, every_s: float, rng: random.Random
+        self,
+        database: Database,
+        tally: Tally,
+        *,
+        locked_by: str,
+        clock: Clock,
+        every_s: Callable[[], float],
+        rng: random.Random,
     ) -> None:
         self._database = database
         self._tally = tally
@@ -50,8 +57,8 @@ class Sampler:
         self._clock = clock
         self._clock_reported = False
         self._locked_by = locked_by
-        #: At which age a sample is replaced, in seconds.
-        self.every_s = every_s
+        # At which age a sample is replaced, in seconds. A reload may change it.
+        self._every_s = every_s
         self._rng = rng
         self._cooldown = Cooldown()
         self._cooldown_s = 0.0
@@ -69,9 +76,9 @@ class Sampler:
 
     async def step(self) -> float:
         """Reads the sample if that is due; returns the seconds until the next step."""
-        if not self._is_idle() or self.age_s >= _IDLE_FACTOR * self.every_s:
+        if not self._is_idle() or self.age_s >= _IDLE_FACTOR * self._every_s():
             await self._sample()
-        return self.every_s * self._rng.uniform(0.8, 1.2)
+        return self._every_s() * self._rng.uniform(0.8, 1.2)
 
     def _is_idle(self) -> bool:
         """Whether there is a sample, no job waits, and none was settled since."""
@@ -86,7 +93,7 @@ class Sampler:
             self._report_clock()
             [(locked,)] = await transaction.fetch("sample_lock", {})
             latest = [(row.age_s, row.gauges) for row in await transaction.fetch("sample", {})]
-            if locked and all(age_s >= max(self.every_s, self._cooldown_s) for age_s, _ in latest):
+            if locked and all(age_s >= max(self._every_s(), self._cooldown_s) for age_s, _ in latest):
                 began_s = time.monotonic()
                 gauges = await _take(transaction)
                 self._cooldown_s = self._cooldown.after(time.monotonic() - began_s)

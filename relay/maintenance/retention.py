@@ -4,7 +4,7 @@ import logging
 import math
 import random
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Protocol
@@ -12,7 +12,7 @@ from typing import Protocol
 from relay.config.sections import RetentionSection
 from relay.database.store.jobs import Store
 from relay.model.claim import Deleted
-from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from relay.rules.cooldown import rest_s
 from relay.telemetry import event
 
@@ -62,22 +62,30 @@ class Retainer:
     def __init__(
         self,
         store: Store,
-        destinations: Iterable[Destination],
-        retention: RetentionSection,
+        destinations: ServedDestinations,
+        retention: Callable[[], RetentionSection],
         *,
         wake: Callable[[str], None],
         rng: random.Random,
     ) -> None:
         self._store = store
+        self._destinations = destinations
+        self._retention = retention
         self._wake = wake
         self._rng = rng
-        self.configure(destinations, retention)
+        self._deletions: Sequence[_Deletion] = ()
+        # The settings for which the deletions were made; None if they have to be made again.
+        self._planned_for: RetentionSection | None = None
+        destinations.watch(self._on_replaced)
 
-    def configure(self, destinations: Iterable[Destination], retention: RetentionSection) -> None:
-        """Uses these ages from the next step on."""
-        self._retention = retention
+    def _on_replaced(self, _names: Sequence[str]) -> None:
+        self._planned_for = None
+
+    def _plan(self, retention: RetentionSection) -> None:
+        """Starts a deletion for each kind of rows and each age, at the oldest row."""
+        self._planned_for = retention
         shorter: dict[float, list[str]] = {}
-        for each in destinations:
+        for each in self._destinations.values():
             if each.retention.done_s is not None and each.retention.done_s < retention.done_s:
                 shorter.setdefault(each.retention.done_s, []).append(each.name)
         self._deletions = (
@@ -92,7 +100,9 @@ class Retainer:
 
     async def step(self) -> float:
         """Deletes one batch of each kind; returns the seconds until the next, with jitter to keep replicas apart."""
-        retention, began_s = self._retention, time.monotonic()
+        retention, began_s = self._retention(), time.monotonic()
+        if retention != self._planned_for:
+            self._plan(retention)
         deleted = [await deletion.step() for deletion in self._deletions]
         if (retention.dead_s is not None and await self._delete_dead(retention.dead_s)) or retention.batch in deleted:
             pause_s = rest_s(time.monotonic() - began_s, min(deletion.covered_s for deletion in self._deletions))
@@ -101,7 +111,7 @@ class Retainer:
         return pause_s * self._rng.uniform(0.8, 1.2)
 
     async def _delete_dead(self, age_s: float) -> bool:
-        deleted = await self._store.retain_dead(age_s, limit=min(self._retention.batch, _DEAD_AT_ONCE))
+        deleted = await self._store.retain_dead(age_s, limit=min(self._retention().batch, _DEAD_AT_ONCE))
         for destination, jobs in sorted(deleted.items()):
             event(logging.WARNING, "dead_letters_deleted", destination=destination, jobs=jobs, older_than_s=age_s)
             self._wake(destination)

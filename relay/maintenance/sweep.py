@@ -3,7 +3,7 @@
 import logging
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from relay.config.sections import RetentionSection
 from relay.database.store.jobs import Store
@@ -25,19 +25,24 @@ _LANES_AT_ONCE = 1000
 
 
 class Sweeper:
-    """Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time."""
+    """Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time.
+
+    It reads `destinations` and `retention` in each step, since a reload may change them.
+    """
 
     def __init__(
         self,
         store: Store,
-        destinations: Sequence[Destination],
-        retention: RetentionSection,
+        destinations: Mapping[str, Destination],
+        retention: Callable[[], RetentionSection],
         *,
         wake: Callable[[str], None],
         on_reclaimed: Callable[[Sequence[Reclaimed]], None],
         rng: random.Random,
     ) -> None:
         self._store = store
+        self._destinations = destinations
+        self._retention = retention
         self._wake = wake
         self._on_reclaimed = on_reclaimed
         self._rng = rng
@@ -50,14 +55,6 @@ class Sweeper:
         # Whether the last step could not read the leases.
         self._failed = False
         self._cooldown = Cooldown()
-        self.configure(destinations, retention)
-
-    def configure(self, destinations: Sequence[Destination], retention: RetentionSection) -> None:
-        """Uses these destinations and settings from the next step on."""
-        self._destinations = destinations
-        self._skipping = [d.name for d in destinations if d.on_dead == "skip"]
-        self._sweep_s = retention.sweep_s
-        self._batch = retention.batch
 
     async def reclaim(self) -> float:
         """Reclaims jobs whose lease was expired, and their row not locked, in two steps at least 2 s apart.
@@ -70,19 +67,19 @@ class Sweeper:
         if self._failed:
             self._expired_s, found_s = {}, began_s + _AFTER_OUTAGE_S
         self._failed = True
-        expired, rest_s = await self._store.expired_leases(self._destinations, limit=_FOUND_AT_ONCE)
+        expired, rest_s = await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
         self._failed = False
         rest_s = max(rest_s, self._cooldown.after(time.monotonic() - began_s))
         self._expired_s = {token: self._expired_s.get(token, found_s) for token in expired}
         due = [token for token, since_s in self._expired_s.items() if began_s - since_s >= _EXPIRED_FOR_S]
         reclaimed = 0
         for start in range(0, len(due), _RECLAIMED_AT_ONCE):
-            jobs = await self._store.reclaim(self._destinations, due[start : start + _RECLAIMED_AT_ONCE])
+            jobs = await self._store.reclaim(self._served(), due[start : start + _RECLAIMED_AT_ONCE])
             self._report(jobs)
             reclaimed += len(jobs)
         if reclaimed >= _FOUND_AT_ONCE:
             return 0.0
-        pause_s = self._jittered(max(self._sweep_s, rest_s))
+        pause_s = self._jittered(max(self._retention().sweep_s, rest_s))
         return pause_s if len(due) == len(expired) else min(pause_s, _EXPIRED_FOR_S)
 
     async def repair_stranded(self) -> float:
@@ -96,14 +93,18 @@ class Sweeper:
             # An error, since claims and settles strand no lane: each event shows a bug.
             event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
             self._wake(destination)
-        unblocked = await self._store.unblock_lanes(self._skipping, limit=self._batch) if self._skipping else 0
+        skipping = [each.name for each in self._served() if each.on_dead == "skip"]
+        unblocked = await self._store.unblock_lanes(skipping, limit=self._retention().batch) if skipping else 0
         if unblocked:
             event(logging.INFO, "standing_lanes_released", lanes=unblocked)
         self._reported_up_to = await self._store.report_blocked(
-            self._destinations, self._reported_up_to, limit=_LANES_AT_ONCE
+            self._served(), self._reported_up_to, limit=_LANES_AT_ONCE
         )
         more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
-        return self._jittered(1.0 if more else 6 * self._sweep_s)
+        return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
+
+    def _served(self) -> list[Destination]:
+        return list(self._destinations.values())
 
     def _report(self, reclaimed: Sequence[Reclaimed]) -> None:
         self._on_reclaimed(reclaimed)

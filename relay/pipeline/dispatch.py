@@ -10,6 +10,7 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from relay.pipeline.queue import DestinationQueue
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
@@ -27,7 +28,7 @@ class Dispatcher:
 
     def __init__(
         self,
-        destinations: Sequence[Destination],
+        destinations: ServedDestinations,
         *,
         group: asyncio.TaskGroup,
         deliver: Deliver,
@@ -37,7 +38,8 @@ class Dispatcher:
         payload_budget_bytes: int,
         rng: random.Random,
     ) -> None:
-        self._queues = {d.name: DestinationQueue(d) for d in destinations}
+        self._destinations = destinations
+        self._queues = {name: DestinationQueue(each) for name, each in destinations.items()}
         # The queues of removed destinations. If one is added again, its open requests still use up slots.
         self._removed: dict[str, DestinationQueue] = {}
         self._deliver = deliver
@@ -50,26 +52,31 @@ class Dispatcher:
         self._tasks: set[asyncio.Task[None]] = set()
         self._bytes_held = 0
         self._stopping = False
+        destinations.watch(self._on_replaced)
 
-    def configure(self, destinations: Sequence[Destination]) -> None:
-        """Serves these destinations from now on.
+    def _on_replaced(self, names: Sequence[str]) -> None:
+        """Brings the queues of these destinations up to date.
 
         Jobs that wait for a removed destination are released; its open requests finish as they began.
         """
-        known = {**self._removed, **self._queues}
-        queues: dict[str, DestinationQueue] = {}
-        for destination in destinations:
-            queues[destination.name] = queue = known.pop(destination.name, None) or DestinationQueue(destination)
+        # The dictionary is replaced and not changed, because another thread may be reading the old one.
+        queues = dict(self._queues)
+        for name in names:
+            destination = self._destinations.get(name)
+            if destination is None:
+                self._removed[name] = queues.pop(name)
+                continue
+            queues[name] = queue = queues.get(name) or self._removed.pop(name, None) or DestinationQueue(destination)
             if queue.destination != destination:
                 queue.configure(destination)
-        # The dictionary is replaced and not changed, because another thread may be reading the old one.
-        self._queues, self._removed = queues, known
-        for queue in known.values():
-            queue.cancel_timer()
-            self._release_waiting(queue)
-        for queue in queues.values():
-            queue.cancel_timer()
-            self._start(queue)
+        self._queues = queues
+        for name in names:
+            if name in queues:
+                queues[name].cancel_timer()
+                self._start(queues[name])
+            else:
+                self._removed[name].cancel_timer()
+                self._release_waiting(self._removed[name])
 
     def capacity(self, name: str) -> Capacity:
         """How many jobs may be claimed for a destination now."""

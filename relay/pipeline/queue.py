@@ -42,7 +42,7 @@ class DestinationQueue:
         #: Whether the last claim used up its capacity, so that more jobs may be due in the database. `retry_backlog`
         #: says the same of its capacity for retries.
         self.backlog = self.retry_backlog = False
-        # Whether this queue has asked for a claim, and the claimer has not called `capacity` since.
+        # Whether this queue has asked for a claim, and the claim policy has not called `capacity` since.
         self._claim_asked = False
         #: The limit that kept the last claim from filling the free slots, if there was one.
         self.limit: Limit | None = None

@@ -22,7 +22,7 @@ changes nothing, except that a longer Retry-After extends the wait.
 Retries, which are jobs that were tried before, hold at most three quarters of the window, rounded down, but at least
 one slot. The other slots are left to first attempts, so that a receiver which keeps refusing some jobs still gets new
 ones. Rate tokens, and a window of one, are not divided: there, claims search for either kind first in turn
-(`relay/pipeline/search.py`).
+(`relay/pipeline/claim/search.py`).
 
 The rate limits apply in every state. `max_in_flight` and `rate_per_s` are this replica's own: n replicas allow n times
 as much. A limit for the whole fleet allows this replica its share of it (`relay/rules/shares.py`).

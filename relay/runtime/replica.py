@@ -8,10 +8,12 @@ as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand j
 import asyncio
 import contextlib
 import random
+import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from relay.config import Settings
+from relay.config.sections import RetentionSection
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
@@ -27,14 +29,15 @@ from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from relay.model.notification import Command
+from relay.model.served import ServedDestinations
 from relay.pipeline.beat import Beat
-from relay.pipeline.claim import Claimer
+from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.policy import ClaimPolicy
+from relay.pipeline.claim.scout import Scout
 from relay.pipeline.deliver import Deliverer
 from relay.pipeline.dispatch import Dispatcher
-from relay.pipeline.flag import IdleFlag
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.listen import Listener
-from relay.pipeline.scout import Scout
 from relay.pipeline.settle import Settler
 from relay.runtime.loop import Loop
 from relay.runtime.shutdown import stop
@@ -59,72 +62,49 @@ class Replica:
         sender: Sender,
         traces: "Traces | None",
     ) -> None:
-        replica, rng = settings.replica, random.Random()
-        self._drain_s, self._grace_s, self._listens = replica.drain_s, replica.termination_grace_s, replica.notify
-        self._database, self._traces = database, traces
-        self._group = asyncio.TaskGroup()
-        self._stop_requested = asyncio.Event()
-        self._tally = Tally(each.name for each in destinations)
-        #: The destinations that it serves, by name.
-        self.destinations = {each.name: each for each in destinations}
+        #: The destinations that it serves. Every part of the replica asks this one object.
+        self.destinations = ServedDestinations(destinations)
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
         #: Whether the configuration on disk was refused. The previous one then stays in use.
         self.outdated = False
-        #: How many destinations it serves.
-        self.serves = len(destinations)
         #: Whether it has begun to claim.
         self.started = False
+        self._settings = settings
+        self._database = database
+        self._traces = traces
+        self._group = asyncio.TaskGroup()
+        self._stop_requested = asyncio.Event()
+        self._tally = Tally(self.destinations)
+        self.destinations.watch(self._tally.add)
+        self.destinations.watch(lambda _names: sender.configure(self.destinations.values()))
+        rng = random.Random()
 
-        keep_done = settings.retention.done_s > 0
-        self._store = Store(database, locked_by=locked_by, lease_s=replica.lease_s, keep_done=keep_done)
-        self._leases = LeaseKeeper(self._store, replica.lease_s)
+        # The pipeline
+        lease_s = settings.replica.lease_s
+        self._store = Store(database, locked_by=locked_by, lease_s=lease_s, keep_done=settings.retention.done_s > 0)
+        self._leases = LeaseKeeper(self._store, lease_s)
         self._settler = Settler(self._store, on_settled=self._on_settled)
-        self._flag = IdleFlag(self._store, notify=replica.notify, hears=lambda: self._listener.hears)
         self._dispatcher = Dispatcher(
-            destinations,
+            self.destinations,
             group=self._group,
             deliver=Deliverer(sender.send, rng, traces, epoch_s=self.clock.epoch_s).deliver,
             settle=self._on_outcome,
             remaining_s=self._leases.remaining_s,
-            wake=lambda name: self._claimer.wake(name),  # noqa: PLW0108 - the claimer is made next
-            payload_budget_bytes=replica.payload_budget_bytes,
+            wake=self._wake_destination,
+            payload_budget_bytes=settings.replica.payload_budget_bytes,
             rng=rng,
         )
-        self._claimer = Claimer(
-            self._store,
-            destinations,
+        self._claim_policy = ClaimPolicy(
+            self.destinations,
+            settings.replica,
             dispatcher=self._dispatcher,
-            on_claimed=self._on_claimed,
+            hears=lambda: self._listener.hears,
             wake_loop=self.wake,
-            flag=self._flag,
-            poll_s=replica.poll_s,
+            clock=time.monotonic,
             rng=rng,
         )
-        self._add_loops(settings, destinations, locked_by, name, rng)
-
-    def _add_loops(
-        self, settings: Settings, destinations: Sequence[Destination], locked_by: str, name: str, rng: random.Random
-    ) -> None:
-        claimer, store, retention = self._claimer, self._store, settings.retention
-        scout = Scout(store, self._flag, settings.replica, on_scouted=claimer.on_scouted, rng=rng)
-        self._sweeper = Sweeper(
-            store, destinations, retention, wake=claimer.wake, on_reclaimed=self._tally.reclaimed, rng=rng
-        )
-        self._retainer = Retainer(store, destinations, retention, wake=claimer.wake, rng=rng)
-        self._fleet = Fleet(self._database, destinations, name=locked_by)
-        beat = Beat(
-            self._fleet,
-            queues=lambda: self._dispatcher.queues,
-            on_change=self._dispatcher.reconsider,
-            on_routing_failure=lambda: self.wake("route"),
-            idle=lambda: bool(self._flag.raised),
-            clock=self.clock,
-        )
-        #: Reads the gauges that need a query, and compares the schema.
-        self.sampler = Sampler(
-            self._database, self._tally, locked_by=locked_by, clock=self.clock, every_s=2 * retention.sweep_s, rng=rng
-        )
+        claimer = Claimer(self._store, self._claim_policy, on_claimed=self._on_claimed)
         self._listener = Listener(
             settings.database.current_listen_dsn,
             settings.database.current_dsn,
@@ -135,17 +115,47 @@ class Replica:
             name=f"{name} listen",
             rng=rng,
         )
+        self._fleet = Fleet(database, self.destinations, name=locked_by)
+        beat = Beat(
+            self._fleet,
+            queues=lambda: self._dispatcher.queues,
+            on_change=self._dispatcher.reconsider,
+            on_routing_failure=lambda: self.wake("route"),
+            idle=lambda: self._claim_policy.idle,
+            clock=self.clock,
+        )
+
+        # Maintenance
+        self._sweeper = Sweeper(
+            self._store,
+            self.destinations,
+            self._retention,
+            wake=self._wake_destination,
+            on_reclaimed=self._tally.reclaimed,
+            rng=rng,
+        )
+        retainer = Retainer(self._store, self.destinations, self._retention, wake=self._wake_destination, rng=rng)
+        #: Reads the gauges that need a query, and compares the schema.
+        self.sampler = Sampler(
+            database,
+            self._tally,
+            locked_by=locked_by,
+            clock=self.clock,
+            every_s=lambda: 2 * self._retention().sweep_s,
+            rng=rng,
+        )
+
         steps = {
             "claim": self._settler.hold_back(claimer.step),
-            "scout": scout.step,
+            "scout": Scout(self._store, self._claim_policy).step,
             "beat": beat.step,
             "settle": self._settler.step,
             "renew": self._leases.step,
             "reclaim": self._sweeper.reclaim,
             "heal": self._sweeper.repair_stranded,
-            "route": Router(self._database, actor=locked_by).step,
-            "retain": self._retainer.step,
-            "replay": Replayer(self._database).step,
+            "route": Router(database, actor=locked_by).step,
+            "retain": retainer.step,
+            "replay": Replayer(database).step,
             "sample": self.sampler.step,
         }
         self.loops = {name: Loop(name, step, rng) for name, step in steps.items()}
@@ -155,7 +165,7 @@ class Replica:
         async with self._group as group:
             runs = {name: loop.run for name, loop in self.loops.items() if name != "beat"} | {"claim": self._claim}
             tasks = {name: group.create_task(run(), name=name) for name, run in runs.items()}
-            if self._listens:
+            if self._settings.replica.notify:
                 tasks["listen"] = group.create_task(self._listener.run(), name="listen")
             self.started = True
             await self._stop_requested.wait()
@@ -165,8 +175,8 @@ class Replica:
                 dispatcher=self._dispatcher,
                 settler=self._settler,
                 sample=self.sampler.step,
-                drain_s=self._drain_s,
-                grace_s=self._grace_s,
+                drain_s=self._settings.replica.drain_s,
+                grace_s=self._settings.replica.termination_grace_s,
             )
 
     def stop(self) -> None:
@@ -185,19 +195,14 @@ class Replica:
         self.loops[loop].wake()
 
     def configure(self, settings: Settings, destinations: Sequence[Destination]) -> None:
-        """Takes over these destinations and this retention; every other setting stays as it is."""
-        retention = settings.retention
-        self.serves = len(destinations)
-        self._tally.configure(each.name for each in destinations)
-        self.destinations.clear()
-        self.destinations.update({each.name: each for each in destinations})
-        self._dispatcher.configure(destinations)
-        self._claimer.configure(destinations)
-        self._store.keep_done = retention.done_s > 0
-        self._sweeper.configure(destinations, retention)
-        self._retainer.configure(destinations, retention)
-        self._fleet.configure(destinations)
-        self.sampler.every_s = 2 * retention.sweep_s
+        """Uses these settings and destinations from now on.
+
+        The sections that need a restart must be those that the replica started with (`relay.config.changes.live`).
+        """
+        self._settings = settings
+        self._store.keep_done = settings.retention.done_s > 0
+        self.destinations.replace(destinations)
+        # These loops ask for the configuration in each step, and their pauses may be long.
         for name in ("beat", "reclaim", "heal", "retain", "sample"):
             self.wake(name)
 
@@ -213,7 +218,7 @@ class Replica:
             sample=lambda: self.sampler.gauges,
             sample_age_s=lambda: self.sampler.age_s,
             outdated=lambda: self.outdated,
-            listening=lambda: self._listener.hears if self._listens else None,
+            listening=lambda: self._listener.hears if self._settings.replica.notify else None,
             listen_failures=lambda: self._listener.failures,
             clock_offset_s=lambda: self.clock.offset_s,
         )
@@ -223,7 +228,13 @@ class Replica:
         await asyncio.gather(self.loops["claim"].run(), self.loops["beat"].run())
         # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):
-            await self._fleet.leave(idle=bool(self._flag.raised))
+            await self._fleet.leave(idle=self._claim_policy.idle)
+
+    def _retention(self) -> RetentionSection:
+        return self._settings.retention
+
+    def _wake_destination(self, name: str) -> None:
+        self._claim_policy.wake(name)
 
     def _on_notify(self, payload: str) -> None:
         """Passes a NOTIFY on to the loop that it is meant for."""
@@ -233,7 +244,7 @@ class Replica:
             case Command.REPLAY:
                 self.wake("replay")
             case _:
-                self._claimer.on_notify(payload)
+                self._claim_policy.on_notify(payload)
 
     def _on_claimed(self, jobs: Sequence[Job], since_s: float) -> None:
         self._tally.claim(jobs, since_s)
@@ -257,6 +268,6 @@ class Replica:
         self._leases.remove(settlement.job for settlement in batch)
         self._dispatch(settled.started, since_s)
         for name in set(settled.due):
-            self._claimer.wake(name)
+            self._wake_destination(name)
         if any(each.status == "pending" and each.charged for each in batch):
             self.wake("scout")  # it learns when the retries are due

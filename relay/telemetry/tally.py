@@ -67,7 +67,7 @@ class Tally:
 
     def __init__(self, destinations: Iterable[str]) -> None:
         self.of: dict[str, Counts] = {}
-        self.configure(destinations)
+        self.add(destinations)
         self.claim_s = Buckets(_STATEMENT_S)
         self.claim_jobs = Buckets(_BATCH)
         self.settle_s = Buckets(_STATEMENT_S)
@@ -77,7 +77,7 @@ class Tally:
         #: Events of the relay that could not be written.
         self.events_lost = 0
 
-    def configure(self, destinations: Iterable[str]) -> None:
+    def add(self, destinations: Iterable[str]) -> None:
         """Adds counts for new destinations. Those of removed ones stay, since their jobs may still be in flight."""
         # Replaced and not changed, since another thread may be reading it.
         self.of = {name: self.of.get(name) or Counts() for name in dict.fromkeys([*self.of, *destinations])}

@@ -4,7 +4,7 @@ An unreachable receiver fails none of them: backoff, circuit breakers and dead l
 """
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Protocol
 
 from starlette.requests import Request
@@ -49,7 +49,9 @@ class ReplicaState(Protocol):
     """The part of `relay.runtime.replica.Replica` that health reads."""
 
     started: bool
-    serves: int
+
+    @property
+    def destinations(self) -> Collection[str]: ...
 
     @property
     def loops(self) -> Mapping[str, LoopState]: ...
@@ -80,7 +82,7 @@ class Health:
         found = self.starting()
         if self._replica.stopping:
             found.append("stopping: finishing the requests in flight")
-        if not self._replica.serves:
+        if not self._replica.destinations:
             found.append("no destination is configured: pass the file with --config or RELAY_CONFIG")
         schema = self._replica.sampler.schema
         if schema is not None and not schema.usable:

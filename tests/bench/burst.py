@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
-from relay.pipeline.search import WIDEST
+from relay.pipeline.claim.search import WIDEST
 from tests.bench.rig import NAME, Rig
 from tests.integration.database.claimer import SlotClaimer
 

@@ -24,6 +24,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.local.sandbox import Sandbox
 from relay.maintenance.retention import Retainer
+from relay.model.served import ServedDestinations
 from tests.bench.cpu import process_s
 from tests.bench.retain import _JOBS, _OLD, _SLOTS, OPTIONS, _claim_cost, fill
 from tests.bench.rig import Rig
@@ -85,7 +86,8 @@ async def measure(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], floa
     deleting_s = 0.0
     async with Database(kept.dsn, name="retention", pool_size=1) as database:
         store = Store(database, locked_by="retention", lease_s=60.0)
-        retainer = Retainer(store, (), RetentionSection(done_s=3_600), wake=lambda _: None, rng=random.Random(1))
+        retention = RetentionSection(done_s=3_600)
+        retainer = Retainer(store, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1))
 
         async def delete() -> None:
             while True:

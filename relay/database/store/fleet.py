@@ -10,6 +10,7 @@ from relay.database.store.fingerprints import Fingerprints
 from relay.database.store.rows import as_jsonb
 from relay.model.destination import Destination
 from relay.model.fleet import Peer
+from relay.model.served import ServedDestinations
 
 
 class _BeatRow(NamedTuple):
@@ -29,7 +30,7 @@ class _BeatRow(NamedTuple):
 class Fleet:
     """The table outbox.replica, in which the replica `name` has its row."""
 
-    def __init__(self, database: Database, destinations: Sequence[Destination], *, name: str) -> None:
+    def __init__(self, database: Database, destinations: ServedDestinations, *, name: str) -> None:
         #: Unique to this process.
         self.name = name
         self._database = database
@@ -46,9 +47,10 @@ class Fleet:
         # As of the last beat.
         self._to_compare: Sequence[str] = ()
         self._alone = True
-        self.configure(destinations)
+        self._publish(list(destinations.values()))
+        destinations.watch(lambda _names: self._publish(list(destinations.values())))
 
-    def configure(self, destinations: Sequence[Destination]) -> None:
+    def _publish(self, destinations: Sequence[Destination]) -> None:
         """Publishes these destinations with the next beat."""
         rate_totals = {each.name: each.rate_per_s_total for each in destinations if each.rate_per_s_total is not None}
         self._published = {
@@ -128,5 +130,5 @@ class Fleet:
         self._stored = None
         [[(salt,)]] = await self._database.transact(("join", {**process, **published}))
         self._fingerprints.use_salt(salt)
-        # `configure` may have been called meanwhile.
+        # The destinations may have been replaced meanwhile.
         self._joined = published is self._published

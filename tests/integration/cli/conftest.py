@@ -19,6 +19,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from tests.support.command import run_relay as run_command
 from tests.support.replica import Installation
 
@@ -198,7 +199,7 @@ async def replica(database: str) -> AsyncIterator[str]:
     """The name of a live replica of billing and search, which started 90 min ago."""
     async with Database(database, name="relay r1-0badcafe") as connections:
         destinations = [Destination(name, "") for name in ("billing", "search")]
-        await Fleet(connections, destinations, name="r1-0badcafe").beat({}, idle=False)
+        await Fleet(connections, ServedDestinations(destinations), name="r1-0badcafe").beat({}, idle=False)
         async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
             await connection.execute("UPDATE outbox.replica SET started_at = started_at - interval '90 min'")
         yield "r1-0badcafe"

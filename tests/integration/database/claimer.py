@@ -1,14 +1,17 @@
 """The pipeline's claimer for one destination with a given number of free slots. Nothing is delivered."""
 
 import random
+import time
 from collections.abc import Sequence
 
+from relay.config.sections import ReplicaSection
 from relay.database.store.jobs import Store
 from relay.model.claim import Capacity, Limit, Range
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.pipeline.claim import Claimer
-from relay.pipeline.flag import IdleFlag
+from relay.model.served import ServedDestinations
+from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.policy import ClaimPolicy
 
 
 class SlotClaimer:
@@ -18,16 +21,16 @@ class SlotClaimer:
         self.name = name
         self.free = free
         self.jobs: list[Job] = []
-        self.claimer = Claimer(
-            store,
-            [Destination(name, "http://127.0.0.1/")],
+        self._policy = ClaimPolicy(
+            ServedDestinations([Destination(name, "http://127.0.0.1/")]),
+            ReplicaSection(poll_s=600.0, notify=False),
             dispatcher=self,
-            on_claimed=self._take,
+            hears=lambda: False,
             wake_loop=lambda _name: None,
-            flag=IdleFlag(store, notify=False, hears=lambda: False),
-            poll_s=600.0,
+            clock=time.monotonic,
             rng=random.Random(1),
         )
+        self.claimer = Claimer(store, self._policy, on_claimed=self._take)
 
     def _take(self, jobs: Sequence[Job], _since_s: float) -> None:
         self.jobs += jobs
@@ -48,10 +51,10 @@ class SlotClaimer:
     async def fill(self, free: int) -> None:
         """Claims until this many slots are filled."""
         self.free = free
-        self.claimer.wake(self.name)
+        self._policy.wake(self.name)
         while self.free:
             await self.claimer.step()
 
     def next_ranges(self, free: int) -> list[Range]:
         """How it would ask next, once a claim was slow."""
-        return self.claimer._schedules[self.name].search.ranges(self.name, Capacity(free, free), 1 << 40, slow=True)
+        return self._policy._schedules[self.name].search.ranges(self.name, Capacity(free, free), 1 << 40, slow=True)

@@ -12,7 +12,7 @@ from relay.database.connection.pool import Database
 from relay.database.store import rows
 from relay.database.store.jobs import Store
 from relay.model.claim import Range
-from relay.pipeline.search import WIDEST
+from relay.pipeline.claim.search import WIDEST
 from tests.integration.database.backlog import freeze
 from tests.integration.database.claimer import SlotClaimer
 from tests.integration.database.jobs import LEASE_S, ranges

@@ -8,7 +8,7 @@ import pytest
 from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
-from relay.pipeline.search import PRIORITIES
+from relay.pipeline.claim.search import PRIORITIES
 from tests.integration.database.jobs import BUDGET, Jobs
 
 JOBS = 40

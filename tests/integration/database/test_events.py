@@ -11,6 +11,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
+from relay.model.served import ServedDestinations
 from relay.operator.registry import Destinations
 from tests.integration.database.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
 
@@ -117,7 +118,10 @@ async def test_the_fleet_reports_a_failing_destination_once(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     connections = await open_database()
-    one, two = Fleet(connections, [], name="one"), Fleet(connections, [], name="two")
+    one, two = (
+        Fleet(connections, ServedDestinations(), name="one"),
+        Fleet(connections, ServedDestinations(), name="two"),
+    )
     await one.report(FAILED)
     await one.report(DELIVERED)
     await watched.connection.execute(SINCE)
@@ -137,7 +141,7 @@ async def test_a_delivery_counts_though_its_destination_was_locked(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     """Otherwise the next failure, however late, would look like the end of a long outage."""
-    fleet = Fleet(await open_database(), [], name="one")
+    fleet = Fleet(await open_database(), ServedDestinations(), name="one")
     await fleet.report(FAILED)
     async with watched.connection.transaction():
         await watched.connection.execute("SELECT FROM outbox.destination WHERE name = 'a' FOR UPDATE")
@@ -152,7 +156,7 @@ async def test_a_destination_that_fails_for_too_long_is_paused(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     connections = await open_database()
-    fleet, registry = Fleet(connections, [], name="one"), Destinations(connections)
+    fleet, registry = Fleet(connections, ServedDestinations(), name="one"), Destinations(connections)
     failed = [(replace(webhook(), pause_after_s=300.0), "answered 503")]
     await fleet.report(failed)
     await fleet.report(failed)

@@ -8,6 +8,7 @@ import pytest
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.database.store.fleet import Fleet
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from relay.rules.fingerprints import ROLLOUT_S
 from tests.integration.database.fleets import compare
 from tests.support.table import rows
@@ -23,10 +24,18 @@ async def connections(open_database):
     return await open_database()
 
 
+class Replica(Fleet):
+    """A replica's row in the fleet, with the destinations that it serves."""
+
+    def __init__(self, connections, destinations, name):
+        self.served = ServedDestinations(destinations)
+        super().__init__(connections, self.served, name=name)
+
+
 @pytest.fixture
 def fleets(connections):
     """Makes the replicas a, b …, each with its list of destinations."""
-    return lambda *configured: [Fleet(connections, each, name="abc"[n]) for n, each in enumerate(configured)]
+    return lambda *configured: [Replica(connections, each, "abc"[n]) for n, each in enumerate(configured)]
 
 
 async def found(connections):
@@ -38,7 +47,7 @@ async def test_different_urls_are_found_until_a_reload_ends_them(connections, fl
     a, b = fleets([SHOP], [MOVED, MAIL])
     await compare(a, b)
     assert await found(connections) == {"shop": (["url"], [["a"], ["b"]])}
-    b.configure([SHOP, MAIL])
+    b.served.replace([SHOP, MAIL])
     await b.beat({}, idle=False)
     assert await found(connections) == {}
 
@@ -60,7 +69,7 @@ async def test_a_slow_rotation_is_no_disagreement_and_its_last_step_gets_its_own
     a, b = fleets([SHOP], [replace(SHOP, secrets=(b"new", *SHOP.secrets))])
     await compare(a, b)
     assert await found(connections) == {}
-    b.configure([replace(SHOP, secrets=(b"new",))])
+    b.served.replace([replace(SHOP, secrets=(b"new",))])
     await compare(a, b, ago_s=0)
     assert await found(connections) == {}
 
@@ -68,7 +77,7 @@ async def test_a_slow_rotation_is_no_disagreement_and_its_last_step_gets_its_own
 async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connections, connection, fleets):
     a, b = fleets([SHOP], [MOVED])
     await compare(a, b)
-    b.configure([replace(MOVED, headers=(("Authorization", "Bearer renewed"),)), MAIL])
+    b.served.replace([replace(MOVED, headers=(("Authorization", "Bearer renewed"),)), MAIL])
     await compare(a, b, ago_s=0)
     assert list(await found(connections)) == ["shop"]
     await connection.execute("DELETE FROM outbox.replica WHERE name = 'b'")

@@ -8,6 +8,7 @@ from relay import __version__
 from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from tests.conftest import Connection
 from tests.support.table import rows, value
 
@@ -17,11 +18,17 @@ IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 
 
 @pytest.fixture
-async def join(open_database: Callable[..., Awaitable[Database]]) -> Join:
+def served() -> ServedDestinations:
+    """The destinations of every replica."""
+    return ServedDestinations([Destination("shop", ""), Destination("mail", "")])
+
+
+@pytest.fixture
+async def join(open_database: Callable[..., Awaitable[Database]], served: ServedDestinations) -> Join:
     """Starts a replica with this name."""
 
     async def start(name: str) -> Fleet:
-        return Fleet(await open_database(), [Destination("shop", ""), Destination("mail", "")], name=name)
+        return Fleet(await open_database(), served, name=name)
 
     return start
 
@@ -31,13 +38,15 @@ async def known(fleet: Fleet) -> dict[str, bool]:
     return {each.name: each.knows for each in await fleet.beat({}, idle=False)}
 
 
-async def test_a_replica_publishes_its_version_and_destinations(join: Join, connection: Connection) -> None:
+async def test_a_replica_publishes_its_version_and_destinations(
+    join: Join, served: ServedDestinations, connection: Connection
+) -> None:
     fleet = await join("one")
     await known(fleet)
     assert await rows(connection, "SELECT name, version, destinations FROM outbox.replica") == [
         ("one", __version__, ["mail", "shop"])
     ]
-    fleet.configure([Destination("mail", "")])
+    served.replace([Destination("mail", "")])
     await known(fleet)
     assert await value(connection, "SELECT destinations FROM outbox.replica") == ["mail"]
 

@@ -9,6 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
+from relay.model.served import ServedDestinations
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.registry import Destinations
@@ -84,7 +85,7 @@ async def test_a_resume_wakes_them(wakes: Wakes, operator: Database) -> None:
 
 
 async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Database, connection: Connection) -> None:
-    fleet = Fleet(operator, [], name="one")
+    fleet = Fleet(operator, ServedDestinations(), name="one")
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
     )

@@ -11,6 +11,7 @@ from relay.database.store.jobs import Store
 from relay.maintenance import retention as retention_module
 from relay.maintenance.retention import Retainer
 from relay.model.destination import Destination, Keep
+from relay.model.served import ServedDestinations
 from tests.conftest import Connection
 
 OLD = """
@@ -25,7 +26,7 @@ SWEEP_S = 100.0
 def retainer(store: Store, *, dead_s: float | None = None, wake: Callable[[str], None] = lambda _: None) -> Retainer:
     """Deletes finished jobs of any age, three at a time."""
     retention = RetentionSection(done_s=0.0, dead_s=dead_s, batch=3, sweep_s=SWEEP_S)
-    return Retainer(store, (), retention, wake=wake, rng=random.Random(1))
+    return Retainer(store, ServedDestinations(), lambda: retention, wake=wake, rng=random.Random(1))
 
 
 async def left(connection: Connection) -> list[int]:
@@ -47,10 +48,23 @@ async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(store: Store, 
     await connection.execute("UPDATE outbox.job SET destination = 'b' WHERE id IN (2, 4)")
     short = Destination("b", "https://b.example", retention=Keep(done_s=2.5 * 3600))
     ages = RetentionSection(done_s=4.5 * 3600, batch=2, sweep_s=SWEEP_S)
-    retaining = Retainer(store, [short], ages, wake=lambda _: None, rng=random.Random(1))
+    retaining = Retainer(store, ServedDestinations([short]), lambda: ages, wake=lambda _: None, rng=random.Random(1))
     assert await retaining.step() < 0.5 * SWEEP_S
     await retaining.step()
     assert await left(connection) == [1, 2, 3]
+
+
+async def test_the_next_step_uses_changed_ages(store: Store, connection: Connection) -> None:
+    await connection.execute(OLD, {"status": "done", "count": 5})
+    served, ages = ServedDestinations(), RetentionSection(done_s=4.5 * 3600)
+    retaining = Retainer(store, served, lambda: ages, wake=lambda _: None, rng=random.Random(1))
+    await retaining.step()
+    ages = RetentionSection(done_s=3.5 * 3600)
+    await retaining.step()
+    assert await left(connection) == [1, 2, 3]
+    served.replace([Destination("a", "https://a.example", retention=Keep(done_s=1.5 * 3600))])
+    await retaining.step()
+    assert await left(connection) == [1]
 
 
 async def test_the_pause_is_longer_if_nothing_was_deleted(store: Store, connection: Connection) -> None:

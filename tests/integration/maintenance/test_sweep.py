@@ -35,8 +35,8 @@ class Harness:
         self.when_reclaimed: Callable[[], None] = lambda: None
         self.sweeper = Sweeper(
             store,
-            [webhook(name, on_dead="skip", max_attempts=1) for name in names],
-            RetentionSection(sweep_s=SWEEP_S, batch=batch),
+            {name: webhook(name, on_dead="skip", max_attempts=1) for name in names},
+            lambda: RetentionSection(sweep_s=SWEEP_S, batch=batch),
             wake=self.woken.append,
             on_reclaimed=self._on_reclaimed,
             rng=random.Random(1),

@@ -10,6 +10,7 @@ from relay.database.store.clock import Clock
 from relay.database.store.fleet import Fleet
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from relay.operator.registry import Destinations
 from relay.pipeline.beat import Beat
 from relay.pipeline.queue import DestinationQueue
@@ -35,7 +36,7 @@ class Replica:
         destinations = [Destination(name, "", rate_per_s_total=self.rate_per_s_total) for name in NAMES]
         self.queues |= {each.name: DestinationQueue(each) for each in destinations}
         self.beat = Beat(
-            Fleet(self.connections, destinations, name=self.name),
+            Fleet(self.connections, ServedDestinations(destinations), name=self.name),
             queues=lambda: self.queues,
             on_change=self.changed.append,
             on_routing_failure=lambda: None,

@@ -13,6 +13,7 @@ import pytest
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.queue import DestinationQueue
 from relay.rules.shares import Share
@@ -44,8 +45,9 @@ class Harness:
 
     def dispatcher(self, group: asyncio.TaskGroup) -> Dispatcher:
         """Returns a dispatcher that has its tasks in `group`."""
+        self.served = ServedDestinations([self.destination])
         return Dispatcher(
-            [self.destination],
+            self.served,
             group=group,
             deliver=self.deliver,
             settle=self.settled.append,
@@ -270,7 +272,7 @@ async def test_a_limit_of_the_fleet_is_also_one_of_the_replica() -> None:
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
         assert dispatcher.capacity("shop") == (2, 1)
-        dispatcher.configure([replace(SHOP, max_in_flight_total=9)])
+        harness.served.replace([replace(SHOP, max_in_flight_total=9)])
         assert dispatcher.capacity("shop") == (3, 2)
 
 
@@ -340,7 +342,7 @@ async def test_removing_a_destination_releases_only_waiting_jobs() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept(jobs)
         await harness.until(lambda: len(harness.running) == 3)
-        dispatcher.configure([])
+        harness.served.replace([])
         assert released(harness) == [4, 5]
         assert dispatcher.queues == {}
         # This replica does not start the next job of the lane.
@@ -359,8 +361,8 @@ async def test_open_requests_count_when_a_destination_comes_back() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1), job(2)])
         await harness.until(lambda: len(harness.running) == 2)
-        dispatcher.configure([])
-        dispatcher.configure([SHOP])
+        harness.served.replace([])
+        harness.served.replace([SHOP])
         assert dispatcher.capacity("shop").jobs == 1
         assert dispatcher.bytes_held("shop") == 20
         for number in (1, 2):
@@ -375,7 +377,7 @@ async def test_waiting_jobs_use_additional_slots_at_once() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept(jobs)
         await harness.until(lambda: len(harness.running) == 3)
-        dispatcher.configure([replace(SHOP, max_in_flight=5)])
+        harness.served.replace([replace(SHOP, max_in_flight=5)])
         await harness.until(lambda: len(harness.running) == 5)
         for each in jobs:
             await harness.end(each)
@@ -507,7 +509,7 @@ async def test_a_claim_for_a_removed_destination_waits_for_the_request(outcome: 
     async with asyncio.TaskGroup() as group:
         claims = TwoClaims(harness, harness.dispatcher(group))
         await claims.begin(newer=0)
-        claims.dispatcher.configure([])
+        harness.served.replace([])
         claims.dispatcher.accept([claims.newer])
         assert harness.settled == []
         claims.end(

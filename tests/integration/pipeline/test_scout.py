@@ -1,154 +1,93 @@
-"""What the scout finds, and how often it polls."""
+"""What the scout finds, and what it tells the policy. tests/unit/pipeline/test_polls.py has the rules of its pauses."""
 
 import asyncio
-import random
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+import math
 
 import psycopg
-import pytest
 
-from relay.config.sections import ReplicaSection
 from relay.database.store.jobs import Store
-from relay.model.claim import FirstDue
-from relay.pipeline.flag import IdleFlag
-from relay.pipeline.scout import Scout
-from relay.rules.cooldown import Cooldown
+from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.scout import Scout
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert, insert_retries
+from tests.unit.pipeline.policy import Surroundings
 
 
-@dataclass
-class Harness:
-    """A scout, and its last result. The idle flag was raised long ago."""
-
-    store: Store
-    hears: bool = True
-    first_due: Sequence[FirstDue] = ()
-    took_s: float = 0.0
-    pauses_s: list[float] = field(default_factory=list)
-
-    def __post_init__(self) -> None:
-        self.flag = IdleFlag(self.store, notify=True, hears=lambda: self.hears)
-        self.flag.raised = True
-        self.scout = Scout(
-            self.store,
-            self.flag,
-            ReplicaSection(poll_s=1.0, idle_poll_s=5.0),
-            on_scouted=self._on_scouted,
-            rng=random.Random(1),
-        )
-
-    def _on_scouted(self, first_due: Sequence[FirstDue], *, took_s: float, pause_s: float) -> None:
-        self.first_due, self.took_s = first_due, took_s
-        self.pauses_s.append(pause_s)
-
-    async def step(self) -> float:
-        """Polls once, however soon after the last poll. Returns the pause after that."""
-        self.scout._earliest_s = 0.0
-        return await self.scout.step()
-
-    async def poll(self) -> list[tuple[str, int, bool, int]]:
-        """Polls once. Returns each range that has due rows, with the id before the first of them."""
-        await self.step()
-        return [(each.destination, each.priority, each.retries, each.before.id) for each in self.first_due]
+async def first_due(store: Store) -> list[tuple[str, int, bool, int]]:
+    """Each range that has due rows, with the id before the first of them."""
+    found, _ = await store.first_due()
+    return [(each.destination, each.priority, each.retries, each.before.id) for each in found]
 
 
-@pytest.fixture
-def harness(store: Store) -> Harness:
-    """A scout on the emptied database."""
-    return Harness(store)
-
-
-async def test_it_finds_the_first_due_row_of_every_range(harness: Harness, connection: Connection) -> None:
-    assert await harness.poll() == []
+async def test_it_finds_the_first_due_row_of_every_range(store: Store, connection: Connection) -> None:
+    assert await first_due(store) == []
     await insert(connection, 5)
     await insert_retries(connection, 5)
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload, priority)"
         " SELECT 't', name, '{}', priority FROM unnest('{mail,post}'::text[]) name, unnest('{0,3}'::int[]) priority"
     )
-    assert await harness.poll() == [
-        ("mail", 0, False, 10), ("mail", 3, False, 11), ("post", 0, False, 12), ("post", 3, False, 13),
-        ("shop", 1, False, 0), ("shop", 1, True, 5),
-    ]  # fmt: skip
+    assert await first_due(store) == [
+        ("mail", 0, False, 10),
+        ("mail", 3, False, 11),
+        ("post", 0, False, 12),
+        ("post", 3, False, 13),
+        ("shop", 1, False, 0),
+        ("shop", 1, True, 5),
+    ]
 
 
-async def test_it_ignores_later_jobs_and_paused_destinations(harness: Harness, connection: Connection) -> None:
+async def test_it_ignores_later_jobs_and_paused_destinations(store: Store, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload, run_at) VALUES ('t', 'shop', '{}', now() + '1 h')"
     )
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('mail', '{}')")
-    assert [name for name, *_ in await harness.poll()] == ["mail"]
+    assert await first_due(store) == [("mail", 1, False, 1)]
     await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'x' WHERE name = 'mail'")
-    assert await harness.poll() == []
+    assert await first_due(store) == []
 
 
-@pytest.fixture
-def _restless(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However slow this machine is, the scout takes no rest."""
-    monkeypatch.setattr(Cooldown, "after", lambda _self, _took_s: 0.0)
+async def test_a_due_job_ends_the_rest_of_its_destination(store: Store, connection: Connection) -> None:
+    replica = Surroundings()
+    replica.announce()
+    assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
+    await insert(connection, 1)
+    await Scout(store, replica.policy).step()
+    assert (replica.policy.next_claim_in_s(), replica.woken) == (0.0, {"claim": 1})
 
 
-@pytest.mark.usefixtures("_restless")
-@pytest.mark.parametrize(("hears", "longest"), [(True, [1.6, 3.2, 5.0, 5.0]), (False, [1.0, 1.0, 1.0, 1.0])])
-async def test_the_polls_of_an_idle_scout_become_rarer(harness: Harness, *, hears: bool, longest: list[float]) -> None:
-    harness.hears = hears
-    harness.flag.raised = False
-    for _ in range(3):
-        await harness.step()
-    harness.flag.raised = True
-    for _ in range(8):
-        await harness.step()
-    expected = [0.05] * 3 + [0.1, 0.2, 0.4, 0.8, *longest]
-    assert harness.pauses_s == [pytest.approx(each, rel=0.11) for each in expected]
-
-
-@pytest.mark.usefixtures("_restless")
-async def test_it_polls_again_soon_after_it_found_other_due_jobs(harness: Harness, connection: Connection) -> None:
-    harness.scout._pause_s = 5.0
-    await insert(connection, 2)
-    for _ in range(7):
-        await harness.step()
-    # Nobody claims the first one: it may be locked.
-    expected = [0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0]
-    assert harness.pauses_s == [pytest.approx(each, rel=0.11) for each in expected]
-    await connection.execute("DELETE FROM outbox.job WHERE id = 1")
-    assert await harness.step() == pytest.approx(0.05, rel=0.11)
-
-
-async def test_it_waits_for_the_next_job_that_becomes_due(harness: Harness, connection: Connection) -> None:
-    harness.scout._pause_s = 5.0
+async def test_it_waits_for_the_next_job_that_becomes_due(store: Store, connection: Connection) -> None:
+    replica = Surroundings(poll_s=600.0)
+    replica.announce()
+    for _ in range(15):  # until the pause is the longest
+        replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)
+    replica.now_s += 1.0
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload, run_at)"
-        " SELECT 't', 'shop', '{}', now() + n * interval '2 s' FROM generate_series(1, 3) n"
+        " SELECT 't', 'shop', '{}', now() + n * interval '200 s' FROM generate_series(1, 3) n"
     )
-    assert 0.5 < await harness.step() < 2.0
+    assert 100.0 < await Scout(store, replica.policy).step() < 200.0
 
 
-async def test_it_does_not_poll_again_within_50_ms(harness: Harness) -> None:
-    await harness.scout.step()
-    assert await harness.scout.step() > 0.0
-    assert len(harness.pauses_s) == 1
+async def test_it_does_not_poll_again_within_50_ms(store: Store, connection: Connection) -> None:
+    replica = Surroundings()
+    scout = Scout(store, replica.policy)
+    await scout.step()
+    async with connection.transaction():
+        # A poll would wait for this lock.
+        await connection.execute("LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
+        assert await scout.step() == replica.policy.poll_allowed_in_s() > 0.0
 
 
-async def poll_slowly(harness: Harness, database: str) -> float:
-    """Polls once, for at least 50 ms. Returns the pause after that."""
+async def test_it_tells_the_policy_how_long_a_poll_took(store: Store, database: str) -> None:
+    replica = Surroundings()
+    # The pause is twenty times the shorter of the last two polls.
+    replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=60.0) + 1.0
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
-        poll = asyncio.create_task(harness.step())
+        poll = asyncio.create_task(Scout(store, replica.policy).step())
         while (await (await other.execute("SELECT count(*) FROM pg_locks WHERE NOT granted")).fetchone()) == (0,):
             pass
         await other.execute("SELECT pg_sleep(0.05)")
-        await other.commit()
-    return await poll
-
-
-async def test_after_two_slow_polls_it_pauses_twenty_times_as_long(harness: Harness, database: str) -> None:
-    harness.flag.raised = False
-    await harness.step()
-    fast_s = harness.took_s
-    assert await poll_slowly(harness, database) == pytest.approx(max(0.05, 20 * fast_s), rel=0.11)
-    slow_s = harness.took_s
-    assert await poll_slowly(harness, database) == harness.pauses_s[2] == 20 * min(slow_s, harness.took_s) > 1.0
+    assert await poll > 1.0

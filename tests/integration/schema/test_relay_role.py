@@ -14,6 +14,7 @@ from relay.model.claim import Range
 from relay.model.delivery import ErrorClass, Failure, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from relay.operator.check import missing_privileges
+from relay.model.served import ServedDestinations
 from relay.operator.registry import Destinations
 from tests.integration.database.jobs import settled_ids
 from tests.integration.schema.rows import Connection, insert
@@ -33,7 +34,7 @@ async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connectio
         await operate(Destinations(connections))
         await insert(producer, entity_key="order-1")
         await insert(producer, entity_key="order-1")
-        fleet = Fleet(connections, [], name="one")
+        fleet = Fleet(connections, ServedDestinations(), name="one")
         assert [each.name for each in await fleet.beat({}, idle=True)] == ["one"]
         await fleet.leave(idle=True)
         await work(Store(connections, locked_by="here", lease_s=60), Store(connections, locked_by="lost", lease_s=0))

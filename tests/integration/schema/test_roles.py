@@ -7,6 +7,7 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
+from relay.model.served import ServedDestinations
 from relay.operator.registry import Destinations
 from tests.integration.schema.rows import Connection, column, insert, value
 
@@ -145,7 +146,7 @@ async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:
         Database(make_conninfo(database, user="schema_relay"), name="relay") as replica,
         Database(make_conninfo(database, user="schema_reader"), name="relay admin") as viewer,
     ):
-        await Fleet(replica, [], name="pod-1-01234567").beat({}, idle=False)
+        await Fleet(replica, ServedDestinations(), name="pod-1-01234567").beat({}, idle=False)
         status = await Destinations(viewer).status()
     assert status.destinations == []
     assert [each.name for each in status.replicas] == ["pod-1-01234567"]

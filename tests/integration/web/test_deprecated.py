@@ -76,7 +76,7 @@ def test_a_minute_ages_and_is_forgotten_after_an_hour():
     local = LocalState(tally, list)
     count(tally, "a", failed=2)
     local.end_minute()
-    tally.configure(["a", "b"])
+    tally.add(["b"])
     count(tally, "a", delivered=2)
     count(tally, "b", delivered=2, duration_s=0.7)
     assert local.minutes("a")[-2:] == [

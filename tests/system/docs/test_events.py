@@ -19,6 +19,7 @@ from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Job
 from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
 from relay.operator.registry import Destinations
 from relay.rules.classify import DETAIL_CHARACTERS
 from relay.rules.request import headers
@@ -83,7 +84,7 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         await store.settle([dead(job, blocks=True) for job in await claim(store)])
         destination = replace(webhook(), failing_after_s=1e-6, blocked_after_s=1e-6)
         await store.report_blocked([destination], ("", 0), limit=10)
-        fleet = Fleet(connections, [], name="events")
+        fleet = Fleet(connections, ServedDestinations(), name="events")
         for error in ("answered 503", "answered 503", None):
             await fleet.report([(destination, error)])
         await connection.execute(

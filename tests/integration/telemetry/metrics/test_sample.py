@@ -41,7 +41,7 @@ async def connections(database: str) -> AsyncIterator[list[Database]]:
 
 def sampler(database: Database, every_s: float = 3600.0) -> Sampler:
     """Returns a sampler whose samples are valid for an hour."""
-    return Sampler(database, Tally([]), locked_by="first", clock=Clock(), every_s=every_s, rng=random.Random(1))
+    return Sampler(database, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: every_s, rng=random.Random(1))
 
 
 async def taken(database: Database) -> Taken:
@@ -246,7 +246,7 @@ async def test_concurrent_replicas_share_one_sample(connection: Connection, conn
 
 async def test_a_sample_is_read_again_only_after_a_settle(connection: Connection, connections: list[Database]) -> None:
     tally = Tally([])
-    one = Sampler(connections[0], tally, locked_by="first", clock=Clock(), every_s=3600.0, rng=random.Random(1))
+    one = Sampler(connections[0], tally, locked_by="first", clock=Clock(), every_s=lambda: 3600.0, rng=random.Random(1))
     await one.step()
     await connection.execute("UPDATE outbox.sample SET gauges = '[]'")
     await one.step()

@@ -30,7 +30,7 @@ async def test_replicas_add_up_what_they_deliver(database: str, connection: Conn
     async with Database(database, name="relay") as pool:
         tallies = [Tally(["billing", "idle"]) for _ in range(2)]
         samplers = [
-            Sampler(pool, tally, locked_by="first", clock=Clock(), every_s=3600.0, rng=random.Random(1))
+            Sampler(pool, tally, locked_by="first", clock=Clock(), every_s=lambda: 3600.0, rng=random.Random(1))
             for tally in tallies
         ]
         for duration_s in (0.02, 0.02, 3.0):
@@ -84,7 +84,7 @@ async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: C
         " FROM (VALUES ('minute', '1 h'), ('minute', '3 h'), ('hour', '7 d'), ('hour', '9 d')) AS t (step, age)"
     )
     async with Database(database, name="relay") as pool:
-        await Sampler(pool, Tally([]), locked_by="a", clock=Clock(), every_s=0.0, rng=random.Random(1)).step()
+        await Sampler(pool, Tally([]), locked_by="a", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1)).step()
     left = await connection.execute("SELECT step, at > now() - interval '8 d' FROM outbox.traffic ORDER BY at")
     assert await left.fetchall() == [("hour", True), ("minute", True)]
 

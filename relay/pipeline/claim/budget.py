@@ -8,7 +8,7 @@ LARGEST_PAYLOAD = 1 << 20
 
 
 class Capacities(Protocol):
-    """The part of the dispatcher that the claimer uses; see `relay.pipeline.dispatch`."""
+    """The part of the dispatcher that the claim policy uses; see `relay.pipeline.dispatch`."""
 
     def capacity(self, name: str) -> Capacity: ...
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from relay.model.claim import START, Capacity, Cursor, FirstDue, Range, Scanned
-from relay.pipeline.search import WIDEST, Search
+from relay.pipeline.claim.search import WIDEST, Search
 from relay.rules.times import EARLIEST
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -1,0 +1,42 @@
+"""Sends the claims that the policy asks for, and writes the idle flag."""
+
+from collections.abc import Callable, Sequence
+
+from relay.database.store.jobs import Store
+from relay.model.delivery import Job
+from relay.pipeline.claim.plan import LongClaim, ShortClaim
+from relay.pipeline.claim.policy import ClaimPolicy
+
+
+class Claimer:
+    """The loop "claim". `on_claimed` gets the jobs of each claim, and when the claim was sent (monotonic)."""
+
+    def __init__(
+        self, store: Store, policy: ClaimPolicy, *, on_claimed: Callable[[Sequence[Job], float], None]
+    ) -> None:
+        self._store = store
+        self._policy = policy
+        self._on_claimed = on_claimed
+
+    async def step(self) -> float:
+        """Sends the claims that are due; returns the seconds until the next one."""
+        for claim in self._policy.due_claims():
+            jobs = await self._send(claim)
+            self._on_claimed(jobs, claim.began_s)
+            idle = self._policy.flag_to_write(found=bool(jobs))
+            if idle is not None:
+                await self._store.set_idle(idle=idle)
+                self._policy.on_flag_written(idle=idle)
+        return self._policy.next_claim_in_s()
+
+    async def _send(self, claim: ShortClaim | LongClaim) -> Sequence[Job]:
+        if isinstance(claim, ShortClaim):
+            jobs, more = await self._store.claim_few(claim.turn.name, width=claim.width)
+            self._policy.on_short_claim(claim, jobs, more=more)
+            return jobs
+        if claim.totals:
+            claimed = await self._store.claim_within(claim.totals, claim.ranges, payload_bytes=claim.payload_bytes)
+        else:
+            claimed = await self._store.claim(claim.ranges, payload_bytes=claim.payload_bytes)
+        self._policy.on_long_claim(claim, claimed)
+        return claimed.jobs

@@ -1,0 +1,50 @@
+"""When the scout polls next."""
+
+import random
+from collections.abc import Sequence
+
+from relay.model.claim import FirstDue
+from relay.pipeline.claim.flag import IdleFlag
+from relay.rules.cooldown import Cooldown
+
+_SHORTEST_PAUSE_S = 0.05
+
+
+class Polls:
+    """Sets the scout's pauses. While the idle flag is lowered, producers send no NOTIFY, so it polls every 50 ms.
+
+    Once the flag is raised, the pause doubles with each poll. It grows slowly because a transaction that read the
+    lowered flag may still commit a job. The longest pause is `poll_s`, or `idle_poll_s` while a NOTIFY announces every
+    new job. The pause returns to 50 ms when a poll finds other due jobs than the previous one. It is cut short when a
+    scheduled job becomes due.
+    """
+
+    def __init__(self, flag: IdleFlag, *, poll_s: float, idle_poll_s: float, rng: random.Random) -> None:
+        self._flag = flag
+        self._poll_s = poll_s
+        self._idle_poll_s = max(poll_s, idle_poll_s)
+        self._rng = rng
+        self._pause_s = 0.0
+        self._earliest_s = 0.0
+        self._first_due: Sequence[FirstDue] = ()
+        self._cooldown = Cooldown()
+
+    def allowed_in_s(self, now_s: float) -> float:
+        """The seconds that must pass before the next poll, however often the scout is woken."""
+        return max(0.0, self._earliest_s - now_s)
+
+    def record(self, now_s: float, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float) -> float:
+        """Records a poll that has just returned; returns the seconds until the next one."""
+        if first_due and first_due != self._first_due:
+            self._pause_s = 0.0
+        self._first_due = first_due
+        self._pause_s = min(self._longest_s(now_s), max(_SHORTEST_PAUSE_S, 2 * self._pause_s))
+        shortest_s = max(_SHORTEST_PAUSE_S, self._cooldown.after(took_s))
+        self._earliest_s = now_s + shortest_s
+        return max(shortest_s, min(next_due_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
+
+    def _longest_s(self, now_s: float) -> float:
+        """The longest pause for now. Jobs that stay due are reported again every `poll_s`: their rows may be locked."""
+        if self._flag.lowered:
+            return _SHORTEST_PAUSE_S
+        return self._poll_s if self._first_due or not self._flag.announces(now_s) else self._idle_poll_s

@@ -1,0 +1,103 @@
+"""When to claim next for one destination."""
+
+import math
+import random
+
+from relay.model.claim import FirstDue
+from relay.pipeline.claim.search import Search
+
+_SHORTEST_PAUSE_S = 0.005
+
+
+class Schedule:
+    """The time of a destination's next claim, and every event that moves it. The first claim is due at once.
+
+    A turn begins with `begin_turn`, and ends with `skip_turn`, `continue_at`, `wait_for_capacity`, `pause` or `rest`.
+    If its claim fails, the turn does not end, so the claim stays due.
+    """
+
+    __slots__ = ("_full", "_next_claim_s", "_pause_s", "_rested", "_woken", "search")
+
+    def __init__(self, poll_s: float) -> None:
+        #: Where the next claim searches.
+        self.search = Search()
+        self._next_claim_s = 0.0
+        self._pause_s = poll_s
+        # Whether the destination has no free capacity. The dispatcher wakes it when a slot is free.
+        self._full = False
+        # Whether it was woken after its last turn began.
+        self._woken = False
+        self._rested = False
+
+    @property
+    def next_claim_s(self) -> float:
+        """When the next claim is due, on the policy's clock; infinite while the destination rests."""
+        return self._next_claim_s
+
+    @property
+    def rested(self) -> bool:
+        """Whether a single wake-up has ended a rest, as on an idle system. Then few jobs are likely to be due."""
+        return self._rested
+
+    def is_due(self, now_s: float) -> bool:
+        """Whether to claim now. A claim may come early by half its pause, to share the statement with others."""
+        return self._next_claim_s - now_s <= self._pause_s / 2
+
+    def wake(self) -> None:
+        """Makes the next claim due at once, since a job may be due."""
+        self._rested = self._next_claim_s == math.inf
+        self._next_claim_s = 0.0
+        self._pause_s = _SHORTEST_PAUSE_S
+        self._woken = True
+
+    def scouted(self, due: FirstDue, now_s: float) -> bool:
+        """Makes the next claim due at once, unless no capacity is free. Returns whether that moved the claim."""
+        self.search.include(due)
+        self._rested = False
+        if self._full or self._next_claim_s <= now_s:
+            return False
+        self._next_claim_s = 0.0
+        return True
+
+    def begin_turn(self) -> None:
+        """Records that the destination's claim is about to be planned."""
+        self._woken = self._full = False
+
+    def forget_rest(self) -> None:
+        """Makes the next claim an ordinary one, although this one followed a rest."""
+        self._rested = False
+
+    def skip_turn(self, until_s: float) -> None:
+        """Ends a turn without a claim, because no capacity is free."""
+        self._full = True
+        self._end_turn(until_s)
+
+    def continue_at(self, next_claim_s: float) -> None:
+        """Ends a turn whose claim may have left due jobs for which capacity is free."""
+        self._end_turn(next_claim_s)
+
+    def wait_for_capacity(self, until_s: float) -> None:
+        """Ends a turn whose claim used up the capacity. A wake-up ends the wait earlier, but the scout does not."""
+        self._full = True
+        self._pause_s = _SHORTEST_PAUSE_S
+        self._end_turn(until_s)
+
+    def pause(self, now_s: float, *, found: bool, longest_s: float, rng: random.Random) -> None:
+        """Ends a turn whose claim left capacity free, while jobs may arrive without a wake-up.
+
+        The pause is 5 ms if the claim `found` jobs, and otherwise twice the last one. If the claim after the longest
+        pause finds nothing, the destination rests.
+        """
+        if not found and self._pause_s >= longest_s:
+            self.rest()
+            return
+        self._pause_s = _SHORTEST_PAUSE_S if found else min(longest_s, 2 * self._pause_s)
+        self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
+
+    def rest(self) -> None:
+        """Ends a turn, and plans no claim until the destination is woken or the scout finds a due job."""
+        self._end_turn(math.inf)
+
+    def _end_turn(self, next_claim_s: float) -> None:
+        # A claim may have begun before the commit that woke the destination, so another one has to follow at once.
+        self._next_claim_s = 0.0 if self._woken else next_claim_s

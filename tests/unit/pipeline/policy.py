@@ -1,0 +1,67 @@
+"""A claim policy whose clock and free capacity the test sets."""
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from relay.config.sections import ReplicaSection
+from relay.model.claim import Capacity, Limit
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from relay.pipeline.claim.policy import ClaimPolicy
+
+MIB = 1 << 20
+SHOP = Destination("shop", "http://127.0.0.1/")
+MAIL = Destination("mail", "http://127.0.0.1/")
+
+
+@dataclass
+class Surroundings:
+    """What a replica gives its claim policy. Each destination has `free` slots."""
+
+    destinations: Sequence[Destination] = (SHOP,)
+    free: int = 8
+    retries_free: int = 1_000
+    budget_bytes: int = 64 * MIB
+    held: dict[str, int] = field(default_factory=dict)
+    poll_s: float = 1.0
+    notify: bool = True
+    hears: bool = True
+    now_s: float = 1_000.0
+    #: Whether the last claim of each destination may have left due jobs, and the limit that stopped it.
+    more: dict[str, bool] = field(default_factory=dict)
+    limits: dict[str, Limit | None] = field(default_factory=dict)
+    #: How often each loop was woken.
+    woken: Counter[str] = field(default_factory=Counter)
+
+    def __post_init__(self) -> None:
+        self.served = ServedDestinations(self.destinations)
+        self.policy = ClaimPolicy(
+            self.served,
+            ReplicaSection(poll_s=self.poll_s, idle_poll_s=5.0, notify=self.notify),
+            dispatcher=self,
+            hears=lambda: self.hears,
+            wake_loop=lambda name: self.woken.update([name]),
+            clock=lambda: self.now_s,
+            rng=random.Random(1),
+        )
+
+    def capacity(self, name: str) -> Capacity:
+        free = min(self.free, self.served[name].max_in_flight_total or self.free)
+        return Capacity(free, min(free, self.retries_free))
+
+    def bytes_held(self, name: str) -> int:
+        return self.held.get(name, 0)
+
+    def bytes_left(self) -> int:
+        return self.budget_bytes - sum(self.held.values())
+
+    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
+        self.more[name] = more or retries
+        self.limits[name] = limit
+
+    def announce(self) -> None:
+        """Raises the idle flag, and lets so much time pass that a NOTIFY announces every new job."""
+        self.policy.on_flag_written(idle=True)
+        self.now_s += 1.5
