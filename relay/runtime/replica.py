@@ -3,6 +3,8 @@
 A job passes claim → dispatch → deliver → settle. Beside that run the listener and the loops scout, beat, renew,
 reclaim, heal, route, retain, replay and sample. Stages do not import each other: each gets what it needs of another
 as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from one stage to the next.
+
+A reload changes the settings and `destinations` here, and the parts ask for them when they need them.
 """
 
 import asyncio

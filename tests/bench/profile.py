@@ -22,12 +22,12 @@ PARTS = {
     "psycopg, and its pool": ("psycopg",),
     "the HTTP client": ("relay/http/", "httptools", "relay/http/sender"),
     "asyncio": ("asyncio/", "selectors.py"),
-    "claim": ("relay/pipeline/claim", "relay/database/rows", "relay/database/store"),
+    "claim": ("relay/pipeline/claim", "relay/database/store"),
     "settle": ("relay/pipeline/settle",),
     "slots and gates": ("relay/pipeline/dispatch", "relay/pipeline/queue", "relay/rules/flow_control"),
     "headers, signature, outcome": ("relay/pipeline/deliver", "relay/rules/", "relay/model", "hmac", "base64"),
     "metrics and log": ("relay/telemetry", "opentelemetry", "logging"),
-    "transactions": ("relay/database/pool", "relay/database/exchange", "relay/database/lender"),
+    "transactions": ("relay/database/connection",),
 }
 _TOP = 15
 Function = tuple[str, int, str]

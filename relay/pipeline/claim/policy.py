@@ -198,6 +198,7 @@ class ClaimPolicy:
         self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(jobs))
         if not self._is_served(turn):
             return
+        # This also sets the length of later pauses, so it is needed even if the next claim follows at once.
         self._pause(turn.schedule, now_s, found=bool(jobs), skipped=False)
         if more:
             turn.schedule.continue_at(0.0)

@@ -94,11 +94,14 @@ async def test_a_reached_limit_of_the_fleet_is_published(connections: Database, 
 
 async def test_every_replica_respects_a_retry_after_within_a_beat(connections: Database) -> None:
     one, two, three = (Replica(connections, name) for name in ("one", "two", "three"))
-    one.fail("shop", retry_after_s=60)
+    one.fail("shop", retry_after_s=600)
     for _ in range(2):
         for each in (one, two, three):
             await each.beat.step()
-    assert [each.waits_s() for each in (two, three)] == [{"shop": pytest.approx(60, abs=1), "mail": 0}] * 2
+    # The wait has been running during the beats, however long they took.
+    left_s = one.waits_s()["shop"]
+    assert left_s > 400
+    assert [each.waits_s() for each in (two, three)] == [{"shop": pytest.approx(left_s, abs=1), "mail": 0}] * 2
 
 
 async def test_replicas_do_not_prolong_a_wait_in_turn(connections: Database) -> None:
