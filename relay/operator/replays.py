@@ -10,8 +10,8 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.errors import RelayError
-from relay.operator.backfill_state import all_backfills
 from relay.model.notification import Command
+from relay.operator.backfill_state import all_backfills
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection
 from relay.rules.text import counted, escaped

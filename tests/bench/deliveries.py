@@ -73,19 +73,27 @@ def table(found: Deliveries, payload_bytes: int) -> None:
     """Prints each side beside the bare loop and the textbook."""
     bare, textbook = found.by_side["bare aiohttp"], found.by_side.get(TEXTBOOK.name)
     print(f"\npayloads of {payload_bytes} bytes, {SLOTS} in flight, for each job:")
-    print(f"{'':24}{'jobs':>7}{'jobs/s':>8}{'client ms':>11}{'bare/it':>9}{'PG ms':>8}{'textbook/it':>13}"
-          f"{'statements':>12}{'pages':>7}{'WAL B':>7}{'dead':>6}{'twice':>7}")  # fmt: skip
+    print(
+        f"{'':24}{'jobs':>7}{'jobs/s':>8}{'client ms':>11}{'bare/it':>9}{'PG ms':>8}{'textbook/it':>13}"
+        f"{'statements':>12}{'pages':>7}{'WAL B':>7}{'dead':>6}{'twice':>7}"
+    )
     for each in found.by_side.values():
         vs_bare = found.relay_vs_bare if each.side == RELAY.name else bare.client_ms / each.client_ms
         print(f"{each.side:24}{each.jobs:7}{each.jobs / each.wall_s:8.0f}{each.client_ms:11.3f}{vs_bare:9.2f}", end="")
         if each.postgres_s:
             vs_textbook = f"{textbook.postgres_ms / each.postgres_ms:13.1f}" if textbook else f"{'–':>13}"
-            print(f"{each.postgres_ms:8.3f}{vs_textbook}"
-                  f"{each.statements / each.jobs:12.2f}{each.buffers / each.jobs:7.0f}{each.wal_bytes / each.jobs:7.0f}"
-                  f"{each.dead_per_job:6.2f}{each.duplicates:7}", end="")  # fmt: skip
+            print(
+                f"{each.postgres_ms:8.3f}{vs_textbook}"
+                f"{each.statements / each.jobs:12.2f}{each.buffers / each.jobs:7.0f}{each.wal_bytes / each.jobs:7.0f}"
+                f"{each.dead_per_job:6.2f}{each.duplicates:7}",
+                end="",
+            )
         print(flush=True)
-    print(f"{RELAY.name}: bare/it is the median of {', '.join(f'{ratio:.2f}' for ratio in found.vs_bare)}, each beside "
-          "the bare loop just before it and just after it", flush=True)  # fmt: skip
+    print(
+        f"{RELAY.name}: bare/it is the median of {', '.join(f'{ratio:.2f}' for ratio in found.vs_bare)}, each beside "
+        "the bare loop just before it and just after it",
+        flush=True,
+    )
 
 
 def ratios(found: Deliveries) -> dict[str, object]:

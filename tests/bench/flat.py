@@ -21,8 +21,14 @@ from tests.support.postgres import Postgres
 
 SMALL = {**claims.SMALL, "broken": 1_000}
 QUICK = {"hot": 20_000, "backoff": 10_000, "blocked": 2_000, "broken": 100_000, "refused": 10_000, "churned": 20_000}
-FULL = {"hot": 1_000_000, "backoff": 100_000, "blocked": 50_000, "broken": 1_000_000, "refused": 100_000,
-        "churned": 500_000}  # fmt: skip
+FULL = {
+    "hot": 1_000_000,
+    "backoff": 100_000,
+    "blocked": 50_000,
+    "broken": 1_000_000,
+    "refused": 100_000,
+    "churned": 500_000,
+}
 MOST = claims.MOST_RATIO
 BACKLOG = "a backlog"
 

@@ -84,9 +84,14 @@ def _many(postgres: Postgres, rig: Rig, destinations: int, seconds: float, probe
                 _quiet(rig, connection)
                 pages_a_job = statistics.median(_pages_a_job(rig, connection) for _ in range(probes))
     return Many(
-        destinations, (now_calls - calls) / seconds, (now_pages - pages) / seconds, 1000 * spent.client_s / seconds,
-        1000 * spent.postgres_s / seconds, pages_a_job, scrape_ms,
-    )  # fmt: skip
+        destinations,
+        (now_calls - calls) / seconds,
+        (now_pages - pages) / seconds,
+        1000 * spent.client_s / seconds,
+        1000 * spent.postgres_s / seconds,
+        pages_a_job,
+        scrape_ms,
+    )
 
 
 def _get(port: int, path: str) -> None:
@@ -161,9 +166,12 @@ def table(found: Sequence[Many]) -> None:
     )
     for each in found:
         pages_a_job = "–" if each.pages_a_job is None else f"{each.pages_a_job:.0f}"
-        print(f"{each.destinations:13}{each.looks_per_s:8.1f}{each.pages_per_s:8.0f}"
-              f"{each.client_ms_per_s:11.1f}{each.postgres_ms_per_s:7.1f}"
-              f"{pages_a_job:>13}{each.scrape_ms:11.0f}", flush=True)  # fmt: skip
+        print(
+            f"{each.destinations:13}{each.looks_per_s:8.1f}{each.pages_per_s:8.0f}"
+            f"{each.client_ms_per_s:11.1f}{each.postgres_ms_per_s:7.1f}"
+            f"{pages_a_job:>13}{each.scrape_ms:11.0f}",
+            flush=True,
+        )
 
 
 def main() -> None:

@@ -28,9 +28,11 @@ async def rest(side: Running, seconds: float) -> Rest:
     await asyncio.sleep(seconds)
     cost, minutes = spending(), (time.monotonic() - began_s) / 60
     return Rest(
-        side.stage.side.system, cost.used.statements / minutes, 1000 * cost.client_s / minutes,
+        side.stage.side.system,
+        cost.used.statements / minutes,
+        1000 * cost.client_s / minutes,
         1000 * cost.postgres_s / minutes,
-    )  # fmt: skip
+    )
 
 
 def table(found: Sequence[Rest]) -> None:

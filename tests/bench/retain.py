@@ -152,8 +152,11 @@ def _claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, floa
     """Pages and milliseconds of one claim of 64, which is taken back."""
     asked = [Range(destination, priority, _SLOTS, _SLOTS) for priority in range(4)]
     parameters = {
-        **rows.claim_parameters(asked, narrow=False), "locked_by": "probe", "lease_s": 60.0, "payload_bytes": 1 << 28,
-    }  # fmt: skip
+        **rows.claim_parameters(asked, narrow=False),
+        "locked_by": "probe",
+        "lease_s": 60.0,
+        "payload_bytes": 1 << 28,
+    }
     with planner.knowing("analysed"):
         started_s = time.perf_counter()
         pages = buffers(planner.explain("claim", parameters, "custom", analyze=True))
@@ -246,8 +249,10 @@ def turn_over(rig: Rig, report: Report, live: int, turns: int) -> None:
         settled = max(pages[: len(pages) // 2])
         report.note(f"turnover_{name}_growth", (pages[-1] + 1) / (settled + 1), most=1.5 if settled > 10 else None)
     _, deleting = asyncio.run(_turn_over(rig, live, max(1, turns // 5), keep_done=False))
-    print(f"  bytes of write-ahead log a job: {wal:.0f} kept and deleted later, {deleting:.0f} deleted by the settle,"
-          f" ratio {deleting / wal:.2f}")  # fmt: skip
+    print(
+        f"  bytes of write-ahead log a job: {wal:.0f} kept and deleted later, {deleting:.0f} deleted by the settle,"
+        f" ratio {deleting / wal:.2f}"
+    )
     report.note("wal_bytes_kept", wal)
     report.note("wal_bytes_deleted_at_settle", deleting)
     report.note("wal_ratio", deleting / wal, most=1.0)

@@ -64,18 +64,19 @@ _CASES = (
         _Case(f"{in_flight:,} in flight, 500 bytes each", 4 * in_flight, in_flight=in_flight, late_ms=_LATE_MS)
         for in_flight in (64, 256, 1_024)
     ),
-    *(
-        _Case(f"256 in flight, {kib} KiB each", 1_024, kib * 1_024, in_flight=256, late_ms=_LATE_MS)
-        for kib in (4, 64)
-    ),
+    *(_Case(f"256 in flight, {kib} KiB each", 1_024, kib * 1_024, in_flight=256, late_ms=_LATE_MS) for kib in (4, 64)),
     *(
         _Case(
-            f"1 MiB each, a budget of {budget} MiB", 2 * budget, MIB,
-            in_flight=2 * BUDGETS_MIB[-1], budget_mib=budget, late_ms=_LATE_MS,
+            f"1 MiB each, a budget of {budget} MiB",
+            2 * budget,
+            MIB,
+            in_flight=2 * BUDGETS_MIB[-1],
+            budget_mib=budget,
+            late_ms=_LATE_MS,
         )
         for budget in BUDGETS_MIB
     ),
-)  # fmt: skip
+)
 
 
 def sizes(sandbox: Sandbox, postgres: Postgres) -> Iterator[Size]:

@@ -204,16 +204,21 @@ def costs(sandbox: Sandbox, postgres: Postgres, chosen: Sequence[Case], seconds:
 
 def table(found: Mapping[str, Cost]) -> list[str]:
     """Prints the costs; a sentence for each that is too high."""
-    [base, *_] = found.values()
+    base = next(iter(found.values()))
     print("\ndeliveries while a table is large or in trouble, beside the first case:")
-    print(f"{'':46}{'jobs/s':>8}{'client ms':>11}{'ratio':>7}{'PG ms':>8}{'ratio':>7}{'urgent p50 ms':>15}{'ratio':>7}"
-          f"{'p99':>7}")  # fmt: skip
+    print(
+        f"{'':46}{'jobs/s':>8}{'client ms':>11}{'ratio':>7}{'PG ms':>8}{'ratio':>7}{'urgent p50 ms':>15}{'ratio':>7}"
+        f"{'p99':>7}"
+    )
     faults = []
     for name, cost in found.items():
         ratios = cost.ratios(base)
-        print(f"{name:46}{cost.per_s:8.0f}{cost.client_ms:11.3f}{ratios['client']:7.2f}{cost.postgres_ms:8.3f}"
-              f"{ratios['PG']:7.2f}{cost.median_ms:15.1f}{ratios['urgent p50']:7.2f}"
-              f"{cost.waits_ms[int(0.99 * len(cost.waits_ms))]:7.1f}", flush=True)  # fmt: skip
+        print(
+            f"{name:46}{cost.per_s:8.0f}{cost.client_ms:11.3f}{ratios['client']:7.2f}{cost.postgres_ms:8.3f}"
+            f"{ratios['PG']:7.2f}{cost.median_ms:15.1f}{ratios['urgent p50']:7.2f}"
+            f"{cost.waits_ms[int(0.99 * len(cost.waits_ms))]:7.1f}",
+            flush=True,
+        )
         faults += [f"{name}: {what} costs {ratio:.2f} times as much" for what, ratio in ratios.items() if ratio > MOST]
     return faults
 

@@ -26,9 +26,14 @@ def workers(seconds: float) -> Iterator[Steady]:
 
 def table(found: Iterable[Steady]) -> None:
     """Prints deliveries a second, of what they could be, and what was used, as soon as each is known."""
-    print(f"\nby loops, or in flight, PostgreSQL on one core:\n{'':24}{'answers':>9}{'loops':>9}{'jobs/s':>8}"
-          f"{'of ideal':>10}{'its core':>10}{'PG core':>9}{'PG ms':>8}")  # fmt: skip
+    print(
+        f"\nby loops, or in flight, PostgreSQL on one core:\n{'':24}{'answers':>9}{'loops':>9}{'jobs/s':>8}"
+        f"{'of ideal':>10}{'its core':>10}{'PG core':>9}{'PG ms':>8}"
+    )
     for each in found:
         ideal = f"{each.of_ideal:10.2f}" if each.delay_s else f"{'–':>10}"
-        print(f"{each.side:24}{1000 * each.delay_s:6.0f} ms{each.in_flight:9}{each.per_s:8.0f}{ideal}"
-              f"{each.client_core:10.2f}{each.postgres_core:9.2f}{each.postgres_ms:8.3f}", flush=True)  # fmt: skip
+        print(
+            f"{each.side:24}{1000 * each.delay_s:6.0f} ms{each.in_flight:9}{each.per_s:8.0f}{ideal}"
+            f"{each.client_core:10.2f}{each.postgres_core:9.2f}{each.postgres_ms:8.3f}",
+            flush=True,
+        )

@@ -188,7 +188,8 @@ class History:
 
         Meanwhile a lower id is committed, runs and ends. Its settle may be paused as well.
         """
-        [replica, *_], lane, dies = self._replicas, self._lanes[0], self._policy.on_dead == "block"
+        replica, lane = self._replicas[0], self._lanes[0]
+        dies = self._policy.on_dead == "block"
         await self._harness.producers[0].execute(_INSERT, (self.name, lane, 1))
         self._open[0] = 1
         self.record.moves.append(f"producer 0 inserts into {lane}")

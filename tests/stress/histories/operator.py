@@ -25,9 +25,14 @@ class Operator:
     """Cancels, redrives, discards and deletes random jobs of one destination, and unblocks its lanes."""
 
     def __init__(
-        self, destination: str, database: Database, store: Store, control: AsyncConnection, record: Record,
+        self,
+        destination: str,
+        database: Database,
+        store: Store,
+        control: AsyncConnection,
+        record: Record,
         rng: random.Random,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._destination = destination
         self._jobs = Jobs(database, actor="history")
         self._letters = DeadLetters(database, actor="history")

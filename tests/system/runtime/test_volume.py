@@ -29,9 +29,14 @@ async def test_memory_does_not_grow_with_a_hundred_thousand_jobs(
     installation: Installation, connection: Connection
 ) -> None:
     sink = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "tests.system.runtime.sink", str(FEW), str(ALL),
-        env=installation.environment, stdout=subprocess.PIPE,
-    )  # fmt: skip
+        sys.executable,
+        "-m",
+        "tests.system.runtime.sink",
+        str(FEW),
+        str(ALL),
+        env=installation.environment,
+        stdout=subprocess.PIPE,
+    )
     assert sink.stdout is not None
     try:
         port = int(await sink.stdout.readline())
