@@ -34,6 +34,8 @@ OPTIONS = {
 #: or through `pgpool`.
 POOLER = os.environ.get("RELAY_TEST_POOLER")
 
+EMPTY = (Path(__file__).parent / "support/empty.sql").read_bytes()
+
 Connection = psycopg.AsyncConnection[TupleRow]
 
 # A shell starts background commands with SIGINT ignored. The tests' processes would inherit that, and not see a Ctrl-C.
@@ -100,14 +102,7 @@ def _pooler(sandbox: Sandbox, migrated: str) -> Iterator[str | None]:
 async def database(migrated: str) -> str:
     """The DSN of a migrated database without jobs, attempts or destinations."""
     async with await psycopg.AsyncConnection.connect(migrated, autocommit=True) as connection:
-        # A session that an earlier test left open fails this one with a sentence instead of a hang.
-        await connection.execute("SET lock_timeout = '10s'")
-        await connection.execute(
-            "TRUNCATE outbox.job, outbox.attempt, outbox.destination, outbox.operation, outbox.sample, outbox.replica,"
-            " outbox.replay, outbox.replay_job, outbox.backfill, outbox.backfill_job, outbox.traffic,"
-            " outbox.routing_failure RESTART IDENTITY"
-        )
-        await connection.execute("SELECT setval('outbox.idle', 0)")
+        await connection.execute(EMPTY)
     return migrated
 
 

@@ -1,0 +1,27 @@
+-- Empties the tables of schema outbox, and restarts its sequences.
+--
+-- TRUNCATE creates new files for a table and each of its indexes, so it is applied only to the tables that have pages
+-- or a row count from ANALYZE. All tables are locked first, because a session of the previous test may still write.
+DO $$
+DECLARE
+    tables oid[] := ARRAY(
+        SELECT oid FROM pg_class
+         WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r' AND relname <> 'migration'
+         ORDER BY oid
+    );
+    used text;
+BEGIN
+    -- A session that an earlier test left open fails this one with a sentence instead of a hang.
+    SET LOCAL lock_timeout = '10s';
+    EXECUTE 'LOCK TABLE ' || array_to_string(tables::regclass[], ', ');
+    SELECT string_agg(oid::regclass::text, ', ') INTO used
+      FROM pg_class
+     WHERE oid = ANY (tables) AND (pg_relation_size(oid) > 0 OR reltuples >= 0);
+    IF used IS NOT NULL THEN
+        EXECUTE 'TRUNCATE ' || used || ' CASCADE';
+    END IF;
+    PERFORM setval(seqrelid, seqstart, false)
+       FROM pg_sequence JOIN pg_class ON oid = seqrelid
+      WHERE relnamespace = 'outbox'::regnamespace;
+    PERFORM setval('outbox.idle', 0);
+END $$;
