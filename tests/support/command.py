@@ -1,55 +1,169 @@
 """Runs `relay` in a process that is forked from one that has already imported it.
 
-The imports take most of the CPU time of a short command. Tests of the start itself run `python -m relay`.
+The imports take most of the CPU time of a short command or a short-lived replica. Tests of the start itself run
+`python -m relay`.
 """
 
 import asyncio
-import multiprocessing
+import atexit
+import contextlib
+import functools
+import json
 import os
+import select
+import signal
+import socket
+import subprocess
 import sys
+import threading
 from collections.abc import Mapping, Sequence
-from multiprocessing.connection import Connection
+from dataclasses import dataclass
 from pathlib import Path
 
-_CONTEXT = multiprocessing.get_context("forkserver")
-_CONTEXT.set_forkserver_preload(["relay.cli.main", __name__])
+import relay
+from tests.support.warm import NUMBER
+
+ROOT = Path(relay.__file__).parents[1]
+# The interpreter and the C library read the variables with these prefixes only when a process starts.
+READ_AT_START = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "OPENSSL_", "LANG", "LC_", "TZ")
+_WARM_ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 
-async def run_relay(arguments: Sequence[str], environment: Mapping[str, str], folder: Path) -> tuple[int, str, str]:
+def can_fork(environment: Mapping[str, str]) -> bool:
+    """Whether every variable of `environment` takes effect in a forked process."""
+    return all(
+        _WARM_ENVIRONMENT.get(name) == value for name, value in environment.items() if name.startswith(READ_AT_START)
+    )
+
+
+class Forked:
+    """A `relay` command with exactly these environment variables, used like a `subprocess.Popen`.
+
+    It has a session of its own, and is killed when this process ends, even by SIGKILL. The descriptors for its streams
+    stay open in this process; without `stdin` it reads /dev/null.
+    """
+
+    def __init__(
+        self,
+        arguments: Sequence[str],
+        environment: Mapping[str, str],
+        folder: Path,
+        *,
+        stdout: int,
+        stderr: int,
+        stdin: int | None = None,
+    ) -> None:
+        assert can_fork(environment), "these variables need a process that starts as `python -m relay`"
+        self.args = arguments
+        self.returncode: int | None = None
+        self._reading = threading.Lock()
+        self._channel, theirs = socket.socketpair()
+        with theirs, Path(os.devnull).open() as null:
+            streams = [null.fileno() if stdin is None else stdin, stdout, stderr]
+            socket.send_fds(_warm(), [b"!"], [theirs.fileno(), *streams])
+        request = {"arguments": list(arguments), "environment": dict(environment), "folder": str(folder)}
+        self._channel.sendall(json.dumps(request).encode() + b"\n")
+        self.pid = self._read()
+
+    def poll(self) -> int | None:
+        """Returns the exit code, or None while the process runs."""
+        # As in Popen, the process counts as running while another thread waits for it.
+        if self._reading.acquire(blocking=False):
+            try:
+                self._collect(0)
+            finally:
+                self._reading.release()
+        return self.returncode
+
+    def wait(self, timeout: float | None = None) -> int:
+        """Waits for the exit code; raises `subprocess.TimeoutExpired` after `timeout` seconds."""
+        with self._reading:
+            self._collect(timeout)
+        if self.returncode is None:
+            raise subprocess.TimeoutExpired(self.args, timeout)
+        return self.returncode
+
+    def send_signal(self, number: int) -> None:
+        """Sends a signal unless the process has ended."""
+        if self.poll() is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        """Sends SIGKILL unless the process has ended."""
+        self.send_signal(signal.SIGKILL)
+
+    def _collect(self, timeout_s: float | None) -> None:
+        if self.returncode is None:
+            readable = select.poll()
+            readable.register(self._channel, select.POLLIN)
+            if readable.poll(None if timeout_s is None else timeout_s * 1000):
+                self.returncode = self._read()
+                self._channel.close()
+
+    def _read(self) -> int:
+        return NUMBER.unpack(self._channel.recv(NUMBER.size, socket.MSG_WAITALL))[0]
+
+
+@dataclass(frozen=True)
+class Started:
+    """A command whose standard output and standard error are pipes."""
+
+    process: Forked
+    stdout: asyncio.StreamReader
+    stderr: asyncio.StreamReader
+
+    async def ended(self) -> tuple[int, str, str]:
+        """Waits for the exit code, and what is left of stdout and stderr. Kills the command if it is cancelled."""
+        try:
+            output, error = await asyncio.gather(self.stdout.read(), self.stderr.read())
+            return await asyncio.to_thread(self.process.wait), output.decode(), error.decode()
+        finally:
+            self.process.kill()
+            self.process.wait()
+
+
+async def start_relay(
+    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, **streams: int
+) -> Started:
+    """Starts a command. A descriptor given as `stdin`, `stdout` or `stderr` replaces that stream."""
+    (out, stdout), (err, stderr) = os.pipe(), os.pipe()
+    try:
+        process = Forked(arguments, environment, folder, **{"stdout": stdout, "stderr": stderr, **streams})
+    finally:
+        os.close(stdout)
+        os.close(stderr)
+    return Started(process, await read_pipe(out), await read_pipe(err))
+
+
+async def run_relay(
+    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, **streams: int
+) -> tuple[int, str, str]:
     """Runs a command with exactly these environment variables; returns its exit code, stdout and stderr."""
-    readers, writers = zip(_CONTEXT.Pipe(duplex=False), _CONTEXT.Pipe(duplex=False), strict=True)
-    process = start_relay(arguments, environment, folder, *writers)
-    out, err = await asyncio.gather(*(asyncio.to_thread(_read, reader) for reader in readers))
-    await asyncio.to_thread(process.join)
-    assert process.exitcode is not None
-    return process.exitcode, out, err
+    started = await start_relay(arguments, environment, folder, **streams)
+    return await started.ended()
 
 
-def start_relay(
-    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, out: Connection, err: Connection
-) -> multiprocessing.Process:
-    """Starts a command that writes to `out` and `err`, and closes both in this process."""
-    with out, err:
-        process = _CONTEXT.Process(target=_become, args=(arguments, dict(environment), folder, out, err))
-        process.start()
-    return process
+async def read_pipe(descriptor: int) -> asyncio.StreamReader:
+    """Returns a reader that takes over this end of a pipe, and closes it when the pipe ends."""
+    stream = asyncio.StreamReader(limit=1 << 20)
+    protocol = asyncio.StreamReaderProtocol(stream)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, os.fdopen(descriptor, "rb"))
+    return stream
 
 
-def _read(reader: Connection) -> str:
-    with reader, os.fdopen(os.dup(reader.fileno()), encoding="utf-8") as stream:
-        return stream.read()
-
-
-def _become(
-    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, out: Connection, err: Connection
-) -> None:
-    from relay.__main__ import main  # noqa: PLC0415
-
-    os.environ.clear()
-    os.environ.update(environment)
-    os.chdir(folder)
-    for connection, descriptor in ((out, 1), (err, 2)):
-        os.dup2(connection.fileno(), descriptor)
-        connection.close()
-    sys.argv = ["relay", *arguments]
-    main()
+@functools.cache
+def _warm() -> socket.socket:
+    ours, theirs = socket.socketpair()
+    with theirs:
+        process = subprocess.Popen(
+            [sys.executable, "-m", "tests.support.warm"],
+            stdin=theirs,
+            stdout=subprocess.DEVNULL,
+            cwd=Path(__file__).parents[2],
+            env=_WARM_ENVIRONMENT,
+            start_new_session=True,
+        )
+    atexit.register(process.wait)
+    atexit.register(ours.close)
+    return ours

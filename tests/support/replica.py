@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -14,6 +14,7 @@ from typing import Any
 
 import relay
 from relay.local.sandbox import Sandbox
+from tests.support.command import Forked, can_fork, read_pipe, run_relay
 
 SECRET = "whsec_" + "QUJD" * 8
 PATIENCE_S = 60.0
@@ -25,7 +26,7 @@ Event = dict[str, Any]
 class Replica:
     """One `relay run`. `events` are the events it has logged, `stray` all other lines."""
 
-    process: subprocess.Popen[bytes]
+    process: subprocess.Popen[bytes] | Forked
     events: list[Event] = field(default_factory=list)
     stray: list[str] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
@@ -85,10 +86,17 @@ class Done:
 
 
 class Installation:
-    """A configuration file, an environment without other settings, and the processes started with both."""
+    """A configuration file, an environment without other settings, and the processes started with both.
 
-    def __init__(self, sandbox: Sandbox, folder: Path, dsn: str, *, python: str = sys.executable) -> None:
+    The processes are forked, unless `fresh` is set, or another interpreter or a variable needs a start of its own.
+    """
+
+    def __init__(
+        self, sandbox: Sandbox, folder: Path, dsn: str, *, python: str = sys.executable, fresh: bool = False
+    ) -> None:
         self.dsn = dsn
+        #: Whether every process starts as `python -m relay`, for a test of the start itself.
+        self.fresh = fresh
         self.replicas: list[Replica] = []
         #: What the commands printed.
         self.said: list[str] = []
@@ -126,6 +134,18 @@ class Installation:
 
     async def command(self, *arguments: str) -> Done:
         """Runs a relay command until it ends."""
+        async with asyncio.timeout(PATIENCE_S):
+            if self._forks():
+                done = Done(*await run_relay(arguments, self.environment, Path.cwd()))
+            else:
+                done = await self._fresh_command(*arguments)
+        self.said += [done.output, done.error]
+        return done
+
+    def _forks(self) -> bool:
+        return not self.fresh and self._python == sys.executable and can_fork(self.environment)
+
+    async def _fresh_command(self, *arguments: str) -> Done:
         process = await asyncio.create_subprocess_exec(
             self._python,
             "-m",
@@ -136,10 +156,8 @@ class Installation:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
         )
-        async with asyncio.timeout(PATIENCE_S):
-            output, error = await process.communicate()
+        output, error = await process.communicate()
         assert process.returncode is not None
-        self.said += [output.decode(), error.decode()]
         return Done(process.returncode, output.decode(), error.decode())
 
     async def start(self, name: str = "one") -> Replica:
@@ -161,11 +179,14 @@ class Installation:
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
-        command: Sequence[str] = (self._python, "-m", "relay", "run")
-        process = self._sandbox.start(command, log=log, env={**self.environment, "RELAY_REPLICA_NAME": name})
-        stream = asyncio.StreamReader(limit=1 << 20)
-        protocol: Callable[[], asyncio.StreamReaderProtocol] = lambda: asyncio.StreamReaderProtocol(stream)  # noqa: E731
-        await asyncio.get_running_loop().connect_read_pipe(protocol, os.fdopen(end, "rb"))
+        environment = {**self.environment, "RELAY_REPLICA_NAME": name}
+        if self._forks():
+            with log.open("ab") as output:
+                both = output.fileno()
+                process = Forked(["run"], environment, self._sandbox.path, stdout=both, stderr=both)
+        else:
+            process = self._sandbox.start((self._python, "-m", "relay", "run"), log=log, env=environment)
+        stream = await read_pipe(end)
         replica = Replica(process)
         self._readers.append(asyncio.create_task(replica.read(stream)))
         self.replicas.append(replica)

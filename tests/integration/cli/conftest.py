@@ -4,7 +4,6 @@ import asyncio
 import json
 import os
 import pty
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -70,14 +69,6 @@ Insert = Callable[..., Awaitable[int]]
 
 
 @pytest.fixture
-async def database(database: str) -> str:
-    """The DSN of a migrated database without jobs or operations."""
-    async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
-        await connection.execute("TRUNCATE outbox.operation RESTART IDENTITY")
-    return database
-
-
-@pytest.fixture
 def configured(tmp_path: Path) -> Path:
     """A configuration file with the destinations billing and search."""
     file = tmp_path / "relay.yaml"
@@ -120,16 +111,12 @@ def relay(run_relay: Relay, configured: Path, database: str) -> Relay:
 async def run_and_answer(answer: str, *arguments: str, database: str, configured: Path) -> tuple[int | None, str, str]:
     """Runs `relay` on a terminal and answers its question; returns the exit code, stdout and stderr."""
     ours, theirs = pty.openpty()
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "relay", *arguments,
-        stdin=theirs, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-        env={**SECRETS, "PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)},
-    )  # fmt: skip
+    variables = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)}
     os.write(ours, f"{answer}\n".encode())
-    out, err = await process.communicate()
+    result = await run_command(arguments, SECRETS | variables, configured.parent, stdin=theirs)
     os.close(ours)
     os.close(theirs)
-    return process.returncode, out.decode(), err.decode()
+    return result
 
 
 @pytest.fixture

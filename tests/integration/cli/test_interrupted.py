@@ -1,9 +1,8 @@
 """An interrupted command reports how many jobs it changed, and changes the others when it is run again."""
 
-import asyncio
 import os
 import signal
-import sys
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import psycopg
@@ -11,6 +10,9 @@ import pytest
 
 from tests.integration.cli.conftest import SECRETS, Connection, Insert, Relay, rows, until
 from tests.integration.cli.races import blocks_another
+from tests.support.command import Started, start_relay
+
+Start = Callable[..., Awaitable[Started]]
 
 JOBS = 250
 DEAD_LETTERS = (
@@ -24,30 +26,10 @@ CHANGED = "SELECT count(*) FROM outbox.operation WHERE job_id IS NOT NULL"
 
 
 @pytest.fixture
-def start(database: str, configured: Path) -> "Start":
+def start(database: str, configured: Path) -> Start:
     """Starts `relay` with the configuration and the database of this test."""
-    return Start(
-        {**SECRETS, "PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)}
-    )
-
-
-class Start:
-    """Starts `relay` without waiting for its end."""
-
-    def __init__(self, environment: dict[str, str]) -> None:
-        self._environment = environment
-
-    async def __call__(self, *arguments: str) -> asyncio.subprocess.Process:
-        return await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "relay", *arguments,
-            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-            env=self._environment,
-        )  # fmt: skip
-
-
-async def ended(process: asyncio.subprocess.Process) -> tuple[int | None, str, str]:
-    out, err = await process.communicate()
-    return process.returncode, out.decode(), err.decode()
+    variables = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)}
+    return lambda *arguments: start_relay(arguments, SECRETS | variables, configured.parent)
 
 
 async def changed(connection: Connection) -> int:
@@ -73,10 +55,10 @@ async def test_an_interrupted_command_reports_what_it_changed(
     number: signal.Signals,
 ) -> None:
     await connection.execute(statement.encode(), (JOBS,))
-    process = await start(*command, "--yes", "--rate", "20")
+    started = await start(*command, "--yes", "--rate", "20")
     await until(lambda: changed(connection))
-    process.send_signal(number)
-    code, out, err = await ended(process)
+    started.process.send_signal(number)
+    code, out, err = await started.ended()
     so_far = await changed(connection)
     assert 0 < so_far < JOBS
     assert (code, out) == (130, f"{JOBS} matched: {so_far} {changed_to} (billing {so_far})\n")
@@ -90,11 +72,11 @@ async def test_an_interrupted_route_finishes_its_transaction(
     await connection.execute(SUBSCRIBED)
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job WHERE id = (SELECT min(id) + 120 FROM outbox.job) FOR UPDATE")
-        process = await start("route")
+        started = await start("route")
         await until(lambda: blocks_another(connection, other))
-        process.send_signal(signal.SIGINT)
+        started.process.send_signal(signal.SIGINT)
         await other.rollback()
-        code, out, err = await ended(process)
+        code, out, err = await started.ended()
     assert (code, out) == (130, "200 routed (billing 200), 0 without a subscriber\n")
     assert err == "relay: interrupted; the remaining jobs are still unrouted, and the same command continues\n"
     assert await changed(connection) == 200
@@ -102,22 +84,22 @@ async def test_an_interrupted_route_finishes_its_transaction(
 
 async def test_an_interrupted_command_reports_in_json_too(start: Start, connection: Connection) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
-    process = await start("dead", "redrive", "--all", "--yes", "--rate", "20", "--json")
+    started = await start("dead", "redrive", "--all", "--yes", "--rate", "20", "--json")
     await until(lambda: changed(connection))
-    process.send_signal(signal.SIGINT)
-    code, out, _ = await ended(process)
+    started.process.send_signal(signal.SIGINT)
+    code, out, _ = await started.ended()
     assert code == 130
     assert f'"changed": {await changed(connection)}, ' in out
 
 
 async def test_a_lost_database_connection_is_reported_with_the_changes(start: Start, connection: Connection) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
-    process = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
+    started = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
     await until(lambda: changed(connection))
     await connection.execute(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'relay admin'"
     )
-    code, out, err = await ended(process)
+    code, out, err = await started.ended()
     so_far = await changed(connection)
     assert (code, out) == (3, f"{JOBS} matched: {so_far} redriven (billing {so_far})\n")
     assert err.startswith("relay: the database cannot be used: ")
@@ -127,10 +109,10 @@ async def test_repeating_the_command_changes_the_remaining_jobs(
     start: Start, relay: Relay, connection: Connection
 ) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
-    process = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
+    started = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
     await until(lambda: changed(connection))
-    process.send_signal(signal.SIGINT)
-    await ended(process)
+    started.process.send_signal(signal.SIGINT)
+    await started.ended()
     assert (await relay("dead", "redrive", "--all", "--yes")).code == 0
     assert await rows(connection, "SELECT status, count(*) FROM outbox.job GROUP BY 1") == [("pending", JOBS)]
 
@@ -141,8 +123,8 @@ async def test_an_interrupted_cancel_of_one_job_prints_one_line(
     job = await insert(entity_key="order-1")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", (job,))
-        process = await start("job", "cancel", str(job))
+        started = await start("job", "cancel", str(job))
         await until(lambda: blocks_another(connection, other))
-        process.send_signal(signal.SIGINT)
-        code, out, err = await ended(process)
+        started.process.send_signal(signal.SIGINT)
+        code, out, err = await started.ended()
     assert (code, out, err.strip()) == (130, "", "relay: interrupted")

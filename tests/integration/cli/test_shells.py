@@ -6,10 +6,12 @@ import os
 import sys
 from collections.abc import Callable, Coroutine
 from pathlib import Path
+from typing import BinaryIO
 
 import pytest
 
 from tests.integration.cli.conftest import SECRETS, Connection, Insert, Relay, Result
+from tests.support.command import run_relay
 
 Shell = Callable[..., Coroutine[None, None, Result]]
 ODD = b"r\xe9lay-\xff.yaml"
@@ -23,7 +25,7 @@ def shell(database: str, configured: Path) -> Shell:
         kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
         defaults = {"RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured), **SECRETS}
         process = await asyncio.create_subprocess_exec(
-            "bash", "-c", f"{before}{sys.executable} -m relay {command}; exit ${{PIPESTATUS[0]}}",
+            "bash", "-c", f"{before}{sys.executable} -m relay {command}",
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
             env={**kept, "PYTHONPATH": str(Path.cwd()), **defaults, **variables},
         )  # fmt: skip
@@ -32,6 +34,17 @@ def shell(database: str, configured: Path) -> Shell:
         assert "Traceback" not in errors, errors
         assert "Exception ignored" not in errors, errors
         return Result(process.returncode or 0, out.decode("utf-8", "replace"), errors)
+
+    return run
+
+
+@pytest.fixture
+def redirected(database: str, configured: Path) -> Shell:
+    """Runs `relay` with these arguments and an open file as its standard output. It starts sooner than in `shell`."""
+
+    async def run(command: str, output: BinaryIO) -> Result:
+        variables = {"RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured), **SECRETS}
+        return Result(*await run_relay(command.split(), variables, configured.parent, stdout=output.fileno()))
 
     return run
 
@@ -45,10 +58,11 @@ PRINTING = [
 
 
 @pytest.mark.parametrize("verb", PRINTING)
-async def test_a_full_disk_exits_with_6(shell: Shell, insert: Insert, connection: Connection, verb: str) -> None:
+async def test_a_full_disk_exits_with_6(redirected: Shell, insert: Insert, connection: Connection, verb: str) -> None:
     await insert()
     await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'sync')")
-    result = await shell(f"{verb} >/dev/full")
+    with os.fdopen(os.open("/dev/full", os.O_WRONLY), "wb") as full:
+        result = await redirected(verb, full)
     assert (result.code, result.err) == (6, "relay: cannot write to standard output: No space left on device\n")
 
 
@@ -68,8 +82,11 @@ async def test_a_closed_standard_output_exits_with_6(shell: Shell, verb: str) ->
 
 
 @pytest.mark.parametrize("verb", ["--help", "status", "check --json", "migrate --sql"])
-async def test_a_closed_pipe_ends_the_command_silently(shell: Shell, verb: str) -> None:
-    result = await shell(f"{verb} | true")
+async def test_a_closed_pipe_ends_the_command_silently(redirected: Shell, verb: str) -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    with os.fdopen(writer, "wb") as pipe:
+        result = await redirected(verb, pipe)
     assert (result.code, result.out, result.err) == (141, "", "")
 
 
@@ -93,12 +110,12 @@ async def test_a_command_runs_with_all_streams_closed(shell: Shell) -> None:
 @pytest.mark.parametrize("verb", ["check", "check --json", "status", "run"])
 @pytest.mark.parametrize("content", [None, "destinations: {billing: {url: ftp://x}}"], ids=["absent", "wrong"])
 async def test_a_configuration_path_that_is_not_utf_8_is_printed(
-    shell: Shell, tmp_path: Path, verb: str, content: str | None
+    relay: Relay, tmp_path: Path, verb: str, content: str | None
 ) -> None:
     file = tmp_path / os.fsdecode(ODD)
     if content is not None:
         file.write_text(content)
-    result = await shell(verb, RELAY_CONFIG=str(file))
+    result = await relay(*verb.split(), RELAY_CONFIG=str(file))
     assert result.code == (1 if verb.startswith("check") else 2)
     assert r"lay-\udcff.yaml" in (result.out + result.err).replace("\\\\", "\\")
 

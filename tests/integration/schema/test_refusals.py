@@ -1,8 +1,7 @@
 """What `relay migrate` refuses. Each refusal says what to do, following it helps, and nothing was changed."""
 
 import asyncio
-import subprocess
-import sys
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -14,6 +13,7 @@ from relay.errors import DatabaseUnavailableError
 from tests.integration.schema.rows import Connection, connected, rows, value
 from tests.integration.schema.steps import NAMES
 from tests.integration.schema.test_packaging import relay
+from tests.support.command import start_relay
 from tests.support.postgres import Postgres
 
 NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
@@ -145,7 +145,7 @@ async def test_a_schema_of_another_application_is_left_unchanged(new_database: s
         assert await rows(connection, everything) == before
 
 
-async def test_a_waiting_migration_reports_the_blocking_session(new_database: str) -> None:
+async def test_a_waiting_migration_reports_the_blocking_session(new_database: str, tmp_path: Path) -> None:
     # The next one takes a lock on the table of jobs.
     before = NAMES.index("0010_new_rows")
     await migrate(new_database, migrations()[:before])
@@ -155,36 +155,28 @@ async def test_a_waiting_migration_reports_the_blocking_session(new_database: st
         await psycopg.AsyncConnection.connect(new_database, application_name="nightly report") as report,
     ):
         await report.execute("SELECT count(*) FROM outbox.job")
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "relay", "migrate",
-            env={"RELAY_DATABASE_DSN": new_database}, stdout=subprocess.PIPE,
-        )  # fmt: skip
-        assert process.stdout is not None
-        said = (await process.stdout.readline()).decode()
-        assert await value(observer, waits) or process.returncode is None
+        started = await start_relay(["migrate"], {"RELAY_DATABASE_DSN": new_database}, tmp_path)
+        said = (await started.stdout.readline()).decode()
+        assert await value(observer, waits) or started.process.poll() is None
         since = await value(observer, "SELECT xact_start FROM pg_stat_activity WHERE pid = %s", report.info.backend_pid)
         assert said == (
             f"waits for pid {report.info.backend_pid}, user postgres, application nightly report,"
             f" in a transaction since {since:%Y-%m-%d %H:%M:%S}Z\n"
         )
         await report.rollback()
-        rest, _ = await process.communicate()
-        assert process.returncode == 0
-        assert NAMES[before] in rest.decode()
+        code, rest, _ = await started.ended()
+        assert code == 0
+        assert NAMES[before] in rest
 
 
-async def test_a_waiting_migration_reports_another_migration(copy: str) -> None:
+async def test_a_waiting_migration_reports_another_migration(copy: str, tmp_path: Path) -> None:
     async with await psycopg.AsyncConnection.connect(copy, application_name="relay migrate") as other:
         await other.execute("SELECT pg_advisory_xact_lock(122550254464888)")
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "relay", "migrate",
-            env={"RELAY_DATABASE_DSN": copy}, stdout=subprocess.PIPE,
-        )  # fmt: skip
-        assert process.stdout is not None
-        said = (await process.stdout.readline()).decode()
+        started = await start_relay(["migrate"], {"RELAY_DATABASE_DSN": copy}, tmp_path)
+        said = (await started.stdout.readline()).decode()
         assert said.startswith(f"waits for pid {other.info.backend_pid}, user postgres, application relay migrate")
         await other.rollback()
-        assert (await process.communicate())[0] == b"nothing to do\n"
+        assert (await started.ended())[1] == "nothing to do\n"
 
 
 async def test_a_comparison_waits_3_s_for_a_lock(copy: str) -> None:

@@ -121,6 +121,7 @@ async def test_after_a_signal_during_the_imports_the_exit_code_is_0(
     number: signal.Signals, installation: Installation
 ) -> None:
     installation.configure(HOOK)
+    installation.fresh = True
     replica = await installation.spawn()
     await blocked(replica.process.pid, number)
     replica.signal(signal.SIGHUP)

@@ -7,14 +7,12 @@ import os
 import re
 import signal
 from collections.abc import Iterable, Iterator
-from multiprocessing import Process
-from multiprocessing.connection import Connection
 
 import httpx
 
 from tests.release.upgrade.surfaces import shapes
 from tests.release.upgrade.surfaces.outbox import SHOWN, Outbox
-from tests.support.command import start_relay
+from tests.support.command import Forked
 from tests.support.replica import PATIENCE_S
 
 # `{name}` is the id of that job of the destination billing.
@@ -173,15 +171,16 @@ async def listen(outbox: Outbox) -> set[str]:
 
 
 @contextlib.contextmanager
-def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterator[Process]:
+def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterator[Forked]:
     """Starts a command that takes over the descriptor `output` for both streams; kills it at the end if it runs."""
-    streams = Connection(output), Connection(os.dup(output))
-    process = start_relay(line.split(), outbox.installation.environment | variables, outbox.folder, *streams)
+    environment = outbox.installation.environment | variables
+    process = Forked(line.split(), environment, outbox.folder, stdout=output, stderr=output)
+    os.close(output)
     try:
         yield process
     finally:
         process.kill()
-        process.join()
+        process.wait()
 
 
 async def _next_json(output: Iterable[str]) -> str:
@@ -189,6 +188,5 @@ async def _next_json(output: Iterable[str]) -> str:
     return await asyncio.to_thread(next, (line for line in output if line.startswith("{")), "")
 
 
-async def _ended(process: Process) -> int:
-    await asyncio.to_thread(process.join)
-    return process.exitcode
+async def _ended(process: Forked) -> int:
+    return await asyncio.to_thread(process.wait)
