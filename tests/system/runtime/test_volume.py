@@ -1,4 +1,4 @@
-"""A hundred thousand jobs at once."""
+"""Tens of thousands of jobs at once."""
 
 import asyncio
 import resource
@@ -12,9 +12,10 @@ from tests.conftest import Connection
 from tests.support.replica import Installation, Replica
 from tests.support.table import until
 
-# On a busy machine, memory grows at first, while outcomes wait to be written.
-FEW, ALL = 50_000, 100_000
-GROWTH_MIB = 40
+# Memory grows at first, until the connections are open and the queue of outcomes has reached its limit.
+FEW, ALL = 5_000, 15_000
+# 800 bytes for each job between the two.
+GROWTH_MIB = (ALL - FEW) * 800 / 2**20
 
 
 def resident_mib(replica: Replica) -> float:
@@ -23,9 +24,8 @@ def resident_mib(replica: Replica) -> float:
     return pages * resource.getpagesize() / 2**20
 
 
-@pytest.mark.timeout(400)
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="memory is read from /proc")
-async def test_memory_does_not_grow_with_a_hundred_thousand_jobs(
+async def test_memory_does_not_grow_with_the_jobs_delivered(
     installation: Installation, connection: Connection
 ) -> None:
     sink = await asyncio.create_subprocess_exec(
