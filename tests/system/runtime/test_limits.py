@@ -66,12 +66,18 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
     )
     open_now = answered = most = 0
     together: list[tuple[int, int]] = []
+    full = asyncio.Event()
 
     async def count(_arrival: Arrival) -> web.StreamResponse:
         nonlocal open_now, answered, most
         open_now += 1
         most = max(most, open_now)
         together.append((open_now, answered))
+        if open_now == 32:
+            full.set()
+        # By now the window is whole, but a slow replica fills it only if no request ends meanwhile.
+        if answered >= 100:
+            await full.wait()
         # Requests that arrive together are answered together.
         await asyncio.sleep(0.02)
         open_now -= 1
