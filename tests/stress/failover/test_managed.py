@@ -31,7 +31,7 @@ async def running(
         connection.execute("CREATE DATABASE relay")
     dsn = cluster.dsn("relay")
     await migrate(dsn)
-    installation = Installation(sandbox, folder, dsn)
+    installation = Installation(sandbox, folder, dsn, fresh=True)
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}},
         replica={"lease_s": 10, "drain_s": 9, "termination_grace_s": 20},
@@ -77,7 +77,7 @@ async def test_a_password_changes_every_20_s_under_load(
 ) -> None:
     await migrate(new_database)
     with rotating(new_database, tmp_path / "password") as rotation:
-        installation = Installation(sandbox, tmp_path, rotation.dsn(new_database))
+        installation = Installation(sandbox, tmp_path, rotation.dsn(new_database), fresh=True)
         database = {"dsn": installation.dsn, "password": {"file": str(rotation.file)}}
         installation.configure({"shop": {"url": receiver.url()}}, database=database)
         replicas = await installation.start_two()

@@ -28,7 +28,7 @@ async def running(sandbox: Sandbox, folder: Path, servers: Pair, receiver: Recei
     """Two replicas that know both servers by one DSN."""
     servers.primary.create_database("relay")
     await migrate(servers.dsn("relay"))
-    installation = Installation(sandbox, folder, servers.dsn("relay"))
+    installation = Installation(sandbox, folder, servers.dsn("relay"), fresh=True)
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}},
         replica={"lease_s": 10, "drain_s": 9, "termination_grace_s": 20},

@@ -116,7 +116,7 @@ async def run(sandbox: Sandbox, postgres: Postgres, folder: Path, *, quick: bool
     dsn = postgres.create_database("fleet")
     await migrate(dsn)
     async with Receiver(answer) as receiver, await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        installation = Installation(sandbox, folder, dsn)
+        installation = Installation(sandbox, folder, dsn, fresh=True)
         configure(installation, receiver, limited=True)
         # Some are left when the limits are lifted.
         backlog = {name: int(per_s * (60 if quick else 200)) for name, per_s in MOST_PER_S.items()}

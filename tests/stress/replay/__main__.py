@@ -146,7 +146,7 @@ async def run(sandbox: Sandbox, postgres: Postgres, folder: Path, *, rounds: int
     dsn = postgres.create_database("replay")
     await migrate(dsn)
     async with Receiver(answer) as receiver, await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        installation = Installation(sandbox, folder, dsn)
+        installation = Installation(sandbox, folder, dsn, fresh=True)
 
         def configure(*names: str) -> None:
             installation.configure(

@@ -27,7 +27,7 @@ MANY = 8
 async def shop(sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver) -> AsyncIterator[Installation]:
     """A migrated database of this test's own, and a registered destination."""
     await migrate(new_database)
-    installation = Installation(sandbox, tmp_path, new_database)
+    installation = Installation(sandbox, tmp_path, new_database, fresh=True)
     # Else the working directory's package would be the one that runs.
     installation.environment["PYTHONSAFEPATH"] = "1"
     installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"], "max_in_flight": 8}})
