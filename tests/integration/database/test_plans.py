@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cache
 from typing import get_args
 
 import psycopg
@@ -247,9 +248,16 @@ def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
         yield planner
 
 
+@cache
+def parameters_of(case: Case, planner: Planner) -> Parameters:
+    """Returns the parameters of a case. They are looked up once, since that scans the table and no test changes it."""
+    return case.parameters(planner)
+
+
+@cache
 def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> int:
     """Returns the pages that a second execution touches."""
-    parameters = case.parameters(planner)
+    parameters = parameters_of(case, planner)
     for _ in range(2):
         with planner.knowing(statistics):
             touched = buffers(planner.explain(case.statement, parameters, mode, analyze=True))
@@ -266,22 +274,13 @@ def named_indexes(name: str) -> set[str]:
 @every_case
 @modes
 @knowledge
-def test_no_statement_scans_a_whole_table(large: Planner, name: str, mode: Mode, statistics: Statistics) -> None:
-    case = CASES[name]
-    with large.knowing(statistics):
-        plan = large.explain(case.statement, case.parameters(large), mode)
-    assert not scanned(plan) & {"job", "attempt", "operation"}
-
-
-@every_case
-@modes
-@knowledge
-def test_a_statement_uses_only_the_indexes_in_its_header(
+def test_a_statement_scans_no_whole_table_and_uses_only_the_indexes_in_its_header(
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     case = CASES[name]
     with large.knowing(statistics):
-        plan = large.explain(case.statement, case.parameters(large), mode)
+        plan = large.explain(case.statement, parameters_of(case, large), mode)
+    assert not scanned(plan) & {"job", "attempt", "operation"}
     used = {index for index in indexes(plan) if index.startswith(("job_", "attempt_", "operation_"))}
     assert used <= named_indexes(case.statement)
 
