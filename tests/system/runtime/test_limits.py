@@ -47,7 +47,8 @@ async def test_thousands_of_due_retries_hardly_delay_a_new_job(
         new = await value(connection, INSERT + " RETURNING id", "shop", 1)
         before = len(receiver.arrivals)
         await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", new)
-        place = [each.sequence for each in receiver.arrivals[before - 1 :]].index(new)
+        # The job can arrive before the INSERT returns, and then its place is negative.
+        place = [each.sequence for each in receiver.arrivals].index(new) - before
         assert place < RETRIES / 20
 
 

@@ -32,6 +32,7 @@ async def test_a_hanging_collector_delays_no_delivery(
     traced.environment["OTEL_EXPORTER_OTLP_TIMEOUT"] = "600"
     replica = await deliver(traced, connection, receiver)
     # The exporter hangs since the first batch, and the other jobs were delivered nevertheless.
+    await collector.wait_until(lambda: len(collector.headers) > 0)
     assert len(collector.headers) == 1
     began_s = time.monotonic()
     assert await replica.stop() == 0
@@ -48,7 +49,7 @@ async def test_failing_exports_of_traces_are_logged_once(
     replica = await deliver(traced, connection, receiver)
     gone = await replica.event("traces_not_exported")
     assert "400" in gone["why"]
-    assert len(collector.headers) > 1
+    await collector.wait_until(lambda: len(collector.headers) > 1)
     collector.status = 200
     await connection.execute(INSERT, (1,))
     await replica.event("traces_exported_again")
