@@ -1,6 +1,7 @@
 """The dashboard and API on a real socket, in the tests' own loop, against the tests' database."""
 
 import contextlib
+import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
@@ -20,6 +21,8 @@ TOKENS: dict[Role, str] = {"admin": "admin-token-0123456789", "viewer": "viewer-
 
 # For a busy machine; the client's default is 5 s.
 _TIMEOUT_S = 60.0
+# The dashboard speaks plain HTTP. Without a context, each client would load all certificate authorities.
+_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 @dataclass
@@ -37,12 +40,12 @@ class Site:
 
     def browser(self) -> httpx.AsyncClient:
         """Returns a client with cookies that sends the Origin header of a browser."""
-        return httpx.AsyncClient(base_url=self.origin, headers={"Origin": self.origin}, timeout=_TIMEOUT_S)
+        return httpx.AsyncClient(base_url=self.origin, headers={"Origin": self.origin}, timeout=_TIMEOUT_S, verify=_TLS)
 
     def program(self, token: str | None) -> httpx.AsyncClient:
         """Returns a client with a bearer token."""
         headers = {} if token is None else {"Authorization": f"Bearer {token}"}
-        return httpx.AsyncClient(base_url=self.origin, headers=headers, timeout=_TIMEOUT_S)
+        return httpx.AsyncClient(base_url=self.origin, headers=headers, timeout=_TIMEOUT_S, verify=_TLS)
 
 
 @contextlib.asynccontextmanager

@@ -1,6 +1,6 @@
 """Every route, requested without a token, with a wrong one, and with each role."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -15,7 +15,7 @@ from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.conftest import Connection
 from tests.integration.web.seed import Seeded, one
-from tests.integration.web.site import TOKENS, Site, form_token
+from tests.integration.web.site import TOKENS, Site, form_token, site
 
 
 @dataclass(frozen=True)
@@ -111,6 +111,20 @@ EMPTY_BODY = {
 }
 
 
+@pytest.fixture(scope="module")
+async def shared(migrated: str) -> AsyncIterator[Site]:
+    """One dashboard for the module, because each new one compiles the templates again."""
+    async with site(migrated) as found:
+        yield found
+
+
+@pytest.fixture
+def dashboard(shared: Site, database: str) -> Site:
+    """The shared dashboard, over the emptied database."""
+    assert database
+    return shared
+
+
 def name(asked: Asked) -> str:
     """Returns the id of a test case."""
     return f"{asked.method} {asked.path}"
@@ -142,16 +156,18 @@ async def operations(connection: Connection) -> Any:
 
 @pytest.mark.parametrize("asked", API, ids=name)
 async def test_the_api_requires_a_token_with_the_right_role(
-    dashboard: Site, seeded: Seeded, connection: Connection, asked: Asked
+    database: str, seeded: Seeded, connection: Connection, asked: Asked
 ) -> None:
     assert seeded
     got = {}
     callers = {"nobody": None, "wrong": "wrong-token-0123456789", "viewer": TOKENS["viewer"], "admin": TOKENS["admin"]}
-    for who, token in callers.items():
-        async with dashboard.program(token) as program:
-            got[who] = (await program.request(asked.method, asked.example)).status_code
-        if who != "admin":
-            assert await operations(connection) == 0
+    # The shared dashboard would lock this address out after a few wrong tokens.
+    async with site(database) as dashboard:
+        for who, token in callers.items():
+            async with dashboard.program(token) as program:
+                got[who] = (await program.request(asked.method, asked.example)).status_code
+            if who != "admin":
+                assert await operations(connection) == 0
     allowed = EMPTY_BODY.get(asked.path if asked.method == "POST" else "", 200)
     viewer = 403 if asked.changes else allowed
     assert got == {"nobody": 401, "wrong": 401, "viewer": viewer, "admin": allowed}

@@ -110,8 +110,8 @@ async def finds(folder: Path, series: list[dict[str, str]], expected: Mapping[st
             for expression, labels in expected.items()
         ],
     }
-    with file.open("w") as out:
-        yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}, out)
+    # JSON is YAML too, and much sooner written.
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
     done = await asyncio.to_thread(
         subprocess.run, ["promtool", "test", "rules", str(file)], capture_output=True, text=True, check=False
     )
@@ -224,8 +224,22 @@ async def test_a_replica_at_work_makes_no_alert_fire(tmp_path: Path, web: Web, c
     assert await firing(tmp_path, seen.series(lambda name: name.endswith("_total")), set()) == ""
 
 
+@pytest.fixture(scope="module")
+def recorded() -> list[Course]:
+    """Holds the course of `trouble` once a test has recorded it."""
+    return []
+
+
 @pytest.fixture
-async def troubled(
+def troubled(request: pytest.FixtureRequest, recorded: list[Course]) -> Course:
+    """The course of `trouble`, which is caused only for the first test that asks for it."""
+    if not recorded:
+        recorded.append(request.getfixturevalue("trouble"))
+    return recorded[0]
+
+
+@pytest.fixture
+async def trouble(
     replica: None, installation: Installation, web: Web, receiver: Receiver, connection: Connection, database: str
 ) -> Course:
     """What a replica shows with every trouble at once."""
