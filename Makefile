@@ -1,7 +1,7 @@
 # Every target needs only make and Python >= 3.11, unless its line in `make help-all` names more.
 # PYTHON=/path/to/python3 replaces the first one that is found.
 SECONDS ?= 30
-WORKERS ?= 3
+WORKERS ?= 4
 JOBS ?=
 COUNT ?= 2000
 CASES ?= 6000

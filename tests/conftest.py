@@ -1,6 +1,7 @@
 """One PostgreSQL for each test process, with one migrated database that is emptied before every test."""
 
 import contextlib
+import gc
 import os
 import signal
 import socket
@@ -34,6 +35,10 @@ OPTIONS = {
 #: or through `pgpool`.
 POOLER = os.environ.get("RELAY_TEST_POOLER")
 
+#: Long tests run first, so that the workers end together. The tests of receivers come late, because their replica
+#: polls until the session ends.
+ORDER = {"system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
+
 EMPTY = (Path(__file__).parent / "support/empty.sql").read_bytes()
 
 Connection = psycopg.AsyncConnection[TupleRow]
@@ -59,6 +64,27 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Marks a test with its tier, so that `-m` chooses tiers."""
     item.add_marker(item.path.relative_to(Path(__file__).parent).parts[0])
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keeps the garbage collector away from the modules and tests, which live until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Sorts the tests into ORDER."""
+
+    def place(item: pytest.Item) -> int:
+        tier, folder, *_ = item.path.relative_to(Path(__file__).parent).parts
+        return ORDER.get(f"{tier}/{folder}", ORDER.get(tier, 0))
+
+    items.sort(key=place)
 
 
 @pytest.fixture(scope="session")
