@@ -82,7 +82,10 @@ async def test_the_commands_for_installing_work_one_after_the_other(tmp_path: Pa
     )
     script = re.sub(r"^\$ ", "", typed, flags=re.MULTILINE).replace("$ relay", "relay")
     script = re.sub(
-        r"^relay run\b.*$", "relay run 2> log & until grep -q replica_started log; do :; done", script, flags=re.M
+        r"^relay run\b.*$",
+        "relay run 2> log & until grep -q replica_started log; do sleep 0.1; done",
+        script,
+        flags=re.M,
     )
     shell = await asyncio.create_subprocess_exec(
         "bash", "-euc", f"{script}\nkill $!; wait $!", cwd=tmp_path,
