@@ -1,10 +1,10 @@
 """Finds the differences between a database's schema and what the migrations build."""
 
+import importlib.resources
 from collections.abc import Iterable
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.database.schema.migration import catalog
 
 # catalog.sql has only a hash of their definitions, which is not worth showing.
 _HASHED = frozenset({"function", "view"})
@@ -42,11 +42,20 @@ async def diff_schema(database: Database) -> list[Difference]:
 
 
 def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
-    """Returns the differences between the rows of catalog.sql and schema/catalog.txt."""
+    """Returns the differences between the rows of catalog.sql and catalog.txt."""
     found = {(str(kind), str(name)): str(definition) for kind, name, definition in rows}
-    wanted = catalog()
+    wanted = _catalog()
     return [
         Difference(*key, wanted.get(key), found.get(key))
         for key in sorted(wanted.keys() | found.keys())
         if wanted.get(key) != found.get(key)
     ]
+
+
+def _catalog() -> dict[tuple[str, str], str]:
+    """Returns each definition by (kind, name), as catalog.sql reads it after all migrations.
+
+    `make catalog` writes the file.
+    """
+    lines = (importlib.resources.files("relay.database.schema") / "catalog.txt").read_text().splitlines()
+    return {(kind, name): definition for kind, name, definition in (line.split("\t") for line in lines)}

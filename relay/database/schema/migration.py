@@ -46,7 +46,7 @@ def migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
 
     Raises SchemaError if the name or header of a file breaks the rules in CONTRIBUTING.md.
     """
-    folder = folder or _folder() / "migrations"
+    folder = folder or _folder()
     files = sorted((f for f in folder.iterdir() if f.name.endswith(".sql")), key=lambda f: f.name)
     found = tuple(_parse(file.name, file.read_bytes()) for file in files)
     if [m.version for m in found] != list(range(1, len(found) + 1)):
@@ -54,16 +54,10 @@ def migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
     return found
 
 
-def catalog() -> dict[tuple[str, str], str]:
-    """Returns the schema that the migrations build: each definition by (kind, name), as `catalog.sql` reads it."""
-    lines = (_folder() / "catalog.txt").read_text().splitlines()
-    return {(kind, name): definition for kind, name, definition in (line.split("\t") for line in lines)}
-
-
 def _folder() -> Traversable:
     # A wheel has the files inside the package, a checkout has them beside it.
-    packaged = importlib.resources.files("relay") / "_schema"
-    return packaged if packaged.is_dir() else Path(__file__).parents[3] / "schema"
+    packaged = importlib.resources.files("relay") / "_migrations"
+    return packaged if packaged.is_dir() else Path(__file__).parents[3] / "schema" / "migrations"
 
 
 def _parse(name: str, sql: bytes) -> Migration:

@@ -1,4 +1,4 @@
-"""Writes schema/catalog.txt, what the migrations build, from a fresh database: `make generate`."""
+"""Writes relay/database/schema/catalog.txt, what the migrations build, from a fresh database: `make catalog`."""
 
 import asyncio
 from pathlib import Path
@@ -8,11 +8,11 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
-CATALOG = Path(__file__).parents[3] / "schema" / "catalog.txt"
+CATALOG = Path(__file__).parents[3] / "relay/database/schema/catalog.txt"
 
 
 async def snapshot(dsn: str) -> str:
-    """Returns the text of schema/catalog.txt for a database."""
+    """Returns the text of catalog.txt for a database."""
     async with Database(dsn, name="snapshot") as connections:
         _, rows = await connections.transact(("print_settings", {}), ("catalog", {}))
     return "".join("\t".join(map(str, row)) + "\n" for row in sorted(rows))

@@ -8,11 +8,14 @@ import zipfile
 from pathlib import Path
 
 from relay.database.schema.migration import migrations
+from tests.integration.schema.snapshot import CATALOG
 
 ROOT = Path(__file__).parents[3]
 LOOK = """
-import json, relay, relay.database.schema.migration
-print(json.dumps([relay.__file__, [each.checksum for each in relay.database.schema.migration.migrations()]]))
+import json, relay
+from relay.database.schema.diff import differences
+from relay.database.schema.migration import migrations
+print(json.dumps([relay.__file__, [each.checksum for each in migrations()], len(differences([]))]))
 """
 
 
@@ -38,9 +41,10 @@ def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:
         [sys.executable, "-c", LOOK],
         cwd=tmp_path, env={"PYTHONPATH": str(installed)}, capture_output=True, text=True, check=True,
     )  # fmt: skip
-    package, checksums = json.loads(done.stdout)
+    package, checksums, objects = json.loads(done.stdout)
     assert Path(package).is_relative_to(installed)
     assert checksums == [migration.checksum for migration in migrations()]
+    assert objects == len(CATALOG.read_text().splitlines())
 
 
 def test_the_command_migrates_and_checks(new_database: str) -> None:

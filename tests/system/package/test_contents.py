@@ -15,7 +15,7 @@ from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
 from tests.system.package.build import ROOT, Built, build, unpack
 
-MIGRATIONS = {f"migrations/{migration.name}.sql" for migration in migrations()}
+MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
 STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/database/sql/*/*.sql")]
 
 
@@ -35,7 +35,7 @@ def metadata(built: Built) -> Message:
 
 
 def test_the_wheel_contains_every_migration(built: Built) -> None:
-    assert {name.removeprefix("relay/_schema/") for name in in_wheel(built) if name.endswith(".sql")} >= MIGRATIONS
+    assert {f"relay/_migrations/{name}" for name in MIGRATIONS} <= in_wheel(built)
 
 
 def test_the_wheel_contains_every_sql_statement(built: Built) -> None:
@@ -58,7 +58,7 @@ def test_the_wheel_contains_only_the_package(built: Built) -> None:
 def test_the_sdist_can_be_built_and_tested(built: Built) -> None:
     wanted = {"LICENSE", "README.md", "pyproject.toml", "Makefile", "requirements.txt", "requirements-demo.txt",
               "requirements-dev.txt", "relay/py.typed", "tests/conftest.py"}  # fmt: skip
-    assert wanted | {f"schema/{name}" for name in MIGRATIONS} <= in_sdist(built)
+    assert wanted | {f"schema/migrations/{name}" for name in MIGRATIONS} <= in_sdist(built)
 
 
 def test_the_sdist_builds_the_same_wheel(built: Built, tmp_path: Path) -> None:

@@ -1,9 +1,9 @@
 -- Every object that the migrations create in schema outbox, one row each: kind, name and definition. Reads only the
 -- catalog: no lock on the relay's tables, and no privilege on them.
 --
--- The rows are compared with schema/catalog.txt on every version of PostgreSQL. So they leave out what versions print
--- differently: owners and their own privileges, and NOT NULL as a constraint (listed by 18). They also leave out what
--- operators may choose: storage parameters, and grants to other roles.
+-- The rows are compared with relay/database/schema/catalog.txt on every version of PostgreSQL. So they leave out what
+-- versions print differently: owners and their own privileges, and NOT NULL as a constraint (listed by 18). They also
+-- leave out what operators may choose: storage parameters, and grants to other roles.
 WITH relation AS (
     SELECT c.oid, c.relname, c.relkind, c.relpersistence, c.relacl, c.relrowsecurity, c.relforcerowsecurity
       FROM pg_class c
