@@ -7,8 +7,8 @@ from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).parents[2]
-PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "charts/*/*.md", "charts/*/rules/*",
-            "charts/*/dashboards/*")  # fmt: skip
+PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sql", "charts/*/*.md",
+            "charts/*/rules/*", "charts/*/dashboards/*")  # fmt: skip
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:

@@ -6,7 +6,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.schema.rows import Connection, column, rows
+from tests.integration.schema.rows import Connection, rows
 from tests.integration.schema.test_roles import WRITABLE
 
 ROOT = Path(__file__).parents[3]
@@ -38,8 +38,7 @@ async def test_its_error_is_the_one_that_postgresql_raises(producer: Connection)
     assert (refused.value.diag.message_primary, refused.value.sqlstate) == (expected, sqlstate)
 
 
-async def test_it_names_every_status(connection: Connection) -> None:
-    [source] = await column(connection, "SELECT prosrc FROM pg_proc WHERE proname = 'check_job'")
-    [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", source)
+def test_it_names_every_status() -> None:
+    [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", (ROOT / "schema" / "job.sql").read_text())
     last = TEXT[TEXT.index("## Status") :]
     assert set(re.findall(r"'(\w+)'", rule)) == set(re.findall(r"`(\w+)`", last)) - {"status", "outbox_reader"}

@@ -127,11 +127,9 @@ async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Co
                 await connection.execute(insert)
 
 
-def test_the_roles_of_the_page_are_those_of_the_migration() -> None:
-    wanted = re.search(r"ARRAY\[(.*?)\]", text("schema/migrations/0005_roles.sql"))
-    assert wanted is not None
-    created = re.findall(r"CREATE ROLE (\w+) NOLOGIN;", snippet(DATABASE, "sql roles"))
-    assert created == re.findall(r"'(\w+)'", wanted[1])
+def test_the_roles_of_the_page_are_those_of_the_schema() -> None:
+    wanted = [line for line in text("schema/roles.sql").splitlines() if line.startswith("CREATE ROLE")]
+    assert snippet(DATABASE, "sql roles").splitlines() == wanted
 
 
 def test_the_connection_string_for_tls_is_one_that_libpq_reads(tmp_path: Path) -> None:

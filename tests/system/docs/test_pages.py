@@ -31,6 +31,18 @@ GUIDES = [
         if path.startswith("docs/operate/") and Path(path).stem not in {"dashboard", "events", "tracing"}
     ),
 ]
+# The rules of schema/job.sql that no producer can break.
+RULES_FOR_STATES = {
+    "job_attempts_within_claims",
+    "job_blocked_has_an_entity",
+    "job_finished_has_a_time",
+    "job_holds_lane_until_finished",
+    "job_running_has_a_lease",
+    "job_running_was_claimed",
+    "job_status_is_known",
+    "job_times_are_finite",
+    "job_without_destination_is_unrouted",
+}
 
 
 @pytest.mark.parametrize("path", PATHS)
@@ -101,7 +113,7 @@ def _settings() -> set[str]:
 def test_every_setting_that_the_guides_name_exists() -> None:
     # PostgreSQL's and other people's; the rest has to be a setting, an event or a word of the schema.
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
-    schema = "\n".join(file.read_text() for file in (ROOT / "schema/migrations").glob("*.sql"))
+    schema = "\n".join(file.read_text() for file in (ROOT / "schema").glob("*.sql"))
     events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
     known = _settings() | foreign | set(ErrorClass) | events
     for path in GUIDES:
@@ -111,20 +123,18 @@ def test_every_setting_that_the_guides_name_exists() -> None:
 
 
 def test_the_table_of_states_has_exactly_the_statuses() -> None:
-    constraint = re.search(r"job_status_is_known CHECK \((.*?)\)\)", text("schema/migrations/0001_job.sql"), re.DOTALL)
-    assert constraint is not None
+    [statuses] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", text("schema/job.sql"))
     named = {word for row in table("ARCHITECTURE.md", "from") for cell in row[:2] for word in inline_code(cell)}
-    assert named == set(re.findall(r"'(\w+)'", constraint[1]))
+    assert named == set(re.findall(r"'(\w+)'", statuses))
 
 
 def test_the_table_of_refusals_has_exactly_the_constraints() -> None:
-    written = text("schema/migrations/0001_job.sql").partition("-- Input.")[2]
     cells = [row[0] for row in table("docs/produce/README.md", "the error names")]
     named = [code for cell in cells for code in inline_code(cell) if code.startswith("job_")]
-    renamed = dict(re.findall(r"RENAME CONSTRAINT (\w+) TO (\w+)", text("schema/migrations/0013_payload_or_body.sql")))
-    by_trigger = re.findall(r"CONSTRAINT = '(\w+)'", text("schema/migrations/0021_events.sql"))
-    constraints = [renamed.get(name, name) for name in re.findall(r"CONSTRAINT (\w+)", written)]
-    assert sorted(named) == sorted(constraints + by_trigger)
+    of_trigger, of_constraint = (
+        set(re.findall(r"'(job_\w+)'", text(f"schema/{name}.sql"))) for name in ("insert", "job")
+    )
+    assert sorted(named) == sorted(of_trigger | (of_constraint - RULES_FOR_STATES))
 
 
 def test_every_module_stands_on_one_floor() -> None:

@@ -260,9 +260,9 @@ def test_a_valid_header_has_no_fault(value: str) -> None:
     assert header_fault("X-Any_thing.1", value) is None
 
 
-def test_the_tables_constraint_reserves_the_same_headers() -> None:
-    schema = (Path(__file__).parents[3] / "schema/migrations" / "0001_job.sql").read_text()
-    found = re.search(r'job_headers_leave_reserved_names_alone.*?"\^\(([^"]*)\)\$"', schema, re.DOTALL)
+def test_the_trigger_reserves_the_same_headers() -> None:
+    schema = (Path(__file__).parents[3] / "schema" / "insert.sql").read_text()
+    found = re.search(r'like_regex "\^\((.*)\)\$".*\s+THEN .job_headers_leave_reserved_names_alone', schema)
     assert found is not None
     alternatives = set(found[1].split("|"))
     prefixes = {name.removesuffix(".*") for name in alternatives if name.endswith(".*")}

@@ -1,0 +1,383 @@
+-- Backfills, which give a destination the past jobs of another one, the source. docs/operate/backfill.md describes them
+-- for operators.
+--
+-- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+--
+-- A lane is delivered in the order of ids, so the copies need lower ids than the jobs that producers insert meanwhile.
+-- A backfill therefore reserves a range of ids, and keeps the destination paused until all copies are made. There are
+-- two kinds: one registers a new destination, and a merge adds the missing jobs to a registered one.
+--
+-- The functions run as their owner, because the relay's role may neither insert jobs nor choose their ids.
+
+CREATE TABLE outbox.backfill (
+    -- The request.
+    destination   text        NOT NULL,
+    source        text        NOT NULL,
+    topic         text,
+    since         timestamptz,
+    started_at    timestamptz NOT NULL DEFAULT now(), -- also the `created_at` of the copies
+
+    -- The reserved ids. A merge keeps `next_id` at the first of them, and counts in `numbered`.
+    next_id       bigint      NOT NULL,
+    last_id       bigint      NOT NULL,
+
+    -- The progress.
+    registered_at timestamptz,
+    cut_id        bigint,                             -- the source's later jobs were routed to the destination too
+    copied_up_to  bigint      NOT NULL DEFAULT 0,     -- the id after which the scan of outbox.job continues
+    copied        bigint      NOT NULL DEFAULT 0,
+    ended_at      timestamptz,
+    aborted_at    timestamptz,
+
+    -- An operator's pause is kept here while the backfill's own pause is in outbox.destination.
+    pause_why     text,
+    pause_until   timestamptz,
+
+    -- Only a merge uses these.
+    phase         text,
+    numbered      bigint      NOT NULL DEFAULT 0,
+    late          bigint      NOT NULL DEFAULT 0,
+
+    CONSTRAINT backfill_pkey PRIMARY KEY (destination)
+);
+
+-- Compatibility: `relay backfill` of an earlier release knows no merge. It would copy jobs twice, or remove the
+-- destination, and this constraint makes it fail instead. NOT VALID only means that the rows which existed before the
+-- constraint were not checked; none of them has a phase.
+ALTER TABLE outbox.backfill ADD CONSTRAINT backfill_merge_has_its_own_steps CHECK (
+    phase IS NULL
+    OR (phase IN ('check', 'copy', 'move', 'undo') AND cut_id IS NULL
+        AND (aborted_at IS NOT NULL) = (phase = 'undo'))) NOT VALID;
+
+COMMENT ON TABLE outbox.backfill IS
+    'One row for each destination that gets the past jobs of another one, with its progress.';
+COMMENT ON COLUMN outbox.backfill.pause_why IS 'The reason of a pause that the destination has after the backfill.';
+COMMENT ON COLUMN outbox.backfill.phase IS 'The step of a merge; null if the backfill registers a new destination.';
+COMMENT ON COLUMN outbox.backfill.numbered IS
+    'How many of the reserved ids a merge has assigned: one to each job that it has scanned, in order.';
+COMMENT ON COLUMN outbox.backfill.late IS
+    'Copies that follow a later job of their entity, which was sent before the merge.';
+
+-- Reserves as many job ids as there may be jobs, and returns the first and the last. Producers that draw an id between
+-- the read and setval get one of the million before them.
+--
+-- After outbox.advance_ids (maintenance.sql), the range of ids says nothing about the number of jobs. The size of the
+-- primary key limits that number without a scan: each id takes 20 bytes of it.
+CREATE FUNCTION outbox.reserve_ids(OUT first_id bigint, OUT last_id bigint)
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- Some jobs may be inserted while the backfill waits for open transactions.
+    jobs bigint := (SELECT least(coalesce(max(j.id) - min(j.id), 0), pg_relation_size('outbox.job_pkey') / 20) + 10000000
+                      FROM outbox.job j);
+    drawn bigint;
+    clock_id bigint;
+BEGIN
+    PERFORM pg_advisory_xact_lock(7236828794);
+    drawn := nextval('outbox.job_id_seq');
+    first_id := drawn + 1000000;
+    last_id := first_id + jobs;
+    clock_id := extract(epoch FROM clock_timestamp()) * 1000000;
+    IF drawn <= clock_id AND clock_id < last_id THEN
+        RAISE EXCEPTION 'job ids were advanced a moment ago, and must not pass the clock: begin the backfill in % s',
+                        ceil((last_id - clock_id) / 1000000.0)
+            USING ERRCODE = 'sequence_generator_limit_exceeded';
+    END IF;
+    PERFORM setval('outbox.job_id_seq', last_id);
+END
+$$;
+
+COMMENT ON FUNCTION outbox.reserve_ids IS 'Reserves ids for the copies of a backfill.';
+
+
+-- A new destination
+
+-- Copies the next jobs of the source in the order of their ids. It scans `width` jobs of all destinations, and fewer
+-- after 32 MB of content, since it must end within the statement timeout.
+--
+-- Some of the source's jobs have a twin: the job of the same event that was routed to the new destination. The copy
+-- replaces the twin, so that all jobs up to `cut_id` are in the source's order. Twins are equal in topic, entity key,
+-- idempotency key and the start of their transaction. If several jobs are, the nearest one by id is the twin, because
+-- routing draws the ids of an event in the order of its destinations' names.
+--
+-- A job that was discarded at the source is copied only if it has a twin, from which the copy then gets its content.
+CREATE FUNCTION outbox.copy_jobs(destination text, width integer) RETURNS TABLE (scanned bigint, copied bigint)
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    b outbox.backfill;
+BEGIN
+    SELECT k.* INTO b
+      FROM outbox.backfill k
+     WHERE k.destination = copy_jobs.destination AND k.ended_at IS NULL AND k.cut_id IS NOT NULL
+       FOR UPDATE;
+    IF NOT FOUND THEN
+        -- Another process has ended it.
+        RETURN QUERY SELECT 0::bigint, 0::bigint;
+        RETURN;
+    END IF;
+    RETURN QUERY
+    WITH scanned AS MATERIALIZED (
+        SELECT j.id, j.destination = b.source AS is_source, j.status = 'discarded' AS is_discarded, j.topic,
+               j.entity_key, j.idempotency_key, j.created_at, coalesce(j.scheduled_at, j.created_at) AS due_at,
+               CASE WHEN j.destination = b.source
+                    THEN coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) ELSE 0 END AS bytes
+          FROM outbox.job j
+         WHERE j.id > b.copied_up_to AND j.id <= b.cut_id
+         ORDER BY j.id
+         LIMIT copy_jobs.width
+    ),
+    found AS MATERIALIZED (
+        SELECT s.*
+          FROM (SELECT c.*, sum(c.bytes) OVER (ORDER BY c.id) - c.bytes AS bytes_before FROM scanned c) s
+         WHERE s.bytes_before < 32000000
+    ),
+    subscribed AS MATERIALIZED (
+        SELECT t.topic
+          FROM (SELECT DISTINCT f.topic FROM found f WHERE f.is_source) t
+         WHERE b.destination = ANY (outbox.subscribers(t.topic))
+    ),
+    -- The new destination is paused, so its jobs are as they were inserted.
+    twin AS MATERIALIZED (
+        SELECT n.id, n.topic, n.entity_key, n.idempotency_key, n.created_at
+          FROM (SELECT min(f.due_at) AS first_at, max(f.due_at) AS last_at
+                  FROM found f
+                 WHERE f.is_source AND f.id > b.last_id) range
+         CROSS JOIN unnest('{0,1,2,3}'::smallint[]) AS level (priority)
+         CROSS JOIN LATERAL (
+               SELECT k.*
+                 FROM outbox.job k
+                WHERE k.status = 'pending' AND k.destination = b.destination AND k.priority = level.priority
+                  AND (k.attempts > 0) = false AND k.run_at BETWEEN range.first_at AND range.last_at
+                  AND k.id > b.last_id
+               ) n
+    ),
+    matched AS MATERIALIZED (
+        SELECT DISTINCT ON (f.id) f.id, t.id AS twin_id
+          FROM found f
+          JOIN twin t ON t.idempotency_key = f.idempotency_key AND t.topic = f.topic AND t.created_at = f.created_at
+                     AND t.entity_key IS NOT DISTINCT FROM f.entity_key
+                     AND (t.id < f.id) = (b.destination < b.source)
+         WHERE f.is_source
+         ORDER BY f.id, abs(t.id - f.id)
+    ),
+    wanted AS MATERIALIZED (
+        SELECT CASE WHEN f.is_discarded THEN m.twin_id ELSE f.id END AS id,
+               b.next_id - 1 + row_number() OVER (ORDER BY f.id) AS new_id
+          FROM found f
+          LEFT JOIN matched m ON m.id = f.id
+         WHERE f.is_source
+           AND (m.id IS NOT NULL
+                OR (NOT f.is_discarded
+                    AND f.topic IN (SELECT s.topic FROM subscribed s)
+                    AND (b.since IS NULL OR f.created_at >= b.since)
+                    AND (b.topic IS NULL OR f.topic = b.topic
+                         OR (right(b.topic, 1) = '*' AND starts_with(f.topic, left(b.topic, -1))))))
+    ),
+    replaced AS (
+        DELETE FROM outbox.job j WHERE j.id IN (SELECT m.twin_id FROM matched m)
+    ),
+    added AS (
+        -- created_at follows the order of ids, as everywhere.
+        INSERT INTO outbox.job (id, destination, topic, entity_key, idempotency_key, created_at, run_at, scheduled_at,
+                                priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+        OVERRIDING SYSTEM VALUE
+        SELECT w.new_id, b.destination, j.topic, j.entity_key, j.idempotency_key, b.started_at,
+               greatest(b.started_at, j.scheduled_at), CASE WHEN j.scheduled_at > now() THEN j.scheduled_at END,
+               j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body
+          FROM wanted w
+          JOIN outbox.job j ON j.id = w.id
+    ),
+    progress AS (
+        UPDATE outbox.backfill k
+           SET copied_up_to = coalesce((SELECT max(f.id) FROM found f), k.copied_up_to),
+               next_id = k.next_id + (SELECT count(*) FROM wanted),
+               copied = k.copied + (SELECT count(*) FROM wanted)
+         WHERE k.destination = b.destination
+    )
+    SELECT (SELECT count(*) FROM found), (SELECT count(*) FROM wanted);
+    IF (SELECT k.next_id > k.last_id + 1 FROM outbox.backfill k WHERE k.destination = b.destination) THEN
+        RAISE EXCEPTION 'more jobs were inserted during the backfill of % than it has ids for', b.destination;
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.copy_jobs IS 'Copies the next jobs of a backfill.';
+
+-- Removes at most `width` jobs of an aborted backfill, and returns their number. It deletes the copies, since their
+-- originals remain. It discards the jobs that were routed to the destination, and records that. Once no job is left, it
+-- removes the destination and the backfill.
+--
+-- The destination is paused, so no replica has claimed these jobs, and their lanes have no holder to lock.
+CREATE FUNCTION outbox.undo_backfill(destination text, width integer, actor text, why text) RETURNS bigint
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    b outbox.backfill;
+    removed bigint;
+BEGIN
+    SELECT k.* INTO b
+      FROM outbox.backfill k
+     WHERE k.destination = undo_backfill.destination AND k.aborted_at IS NOT NULL
+       FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN 0;
+    END IF;
+    WITH found AS MATERIALIZED (
+        SELECT j.id
+          FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
+         CROSS JOIN LATERAL (
+               SELECT k.id
+                 FROM outbox.job k
+                WHERE k.status = 'pending' AND k.destination = b.destination AND k.priority = level.priority
+                  AND (k.attempts > 0) = false
+                  -- Jobs with lower ids are older than the backfill.
+                  AND k.id >= b.next_id - b.copied
+                LIMIT undo_backfill.width
+               ) j
+         LIMIT undo_backfill.width
+    ),
+    deleted AS (
+        DELETE FROM outbox.job j WHERE j.id IN (SELECT f.id FROM found f WHERE f.id < b.next_id)
+    ),
+    discarded AS (
+        UPDATE outbox.job j
+           SET status = 'discarded', holds_lane = false, finished_at = now()
+         WHERE j.id IN (SELECT f.id FROM found f WHERE f.id >= b.next_id)
+        RETURNING j.id
+    ),
+    recorded AS (
+        INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)
+        SELECT undo_backfill.actor, 'cancel', d.id, b.destination,
+               jsonb_strip_nulls(jsonb_build_object('was', 'pending', 'why', undo_backfill.why))
+          FROM discarded d
+    )
+    SELECT count(*) INTO removed FROM found;
+    IF removed = 0 THEN
+        DELETE FROM outbox.destination d WHERE d.name = b.destination;
+        DELETE FROM outbox.backfill k WHERE k.destination = b.destination;
+    END IF;
+    RETURN removed;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.undo_backfill IS
+    'Removes the next jobs of an aborted backfill, and in the end its destination.';
+
+
+-- A merge
+--
+-- The phase `check` notes the destination's own jobs, `copy` adds the events that it lacks, and `move` puts its own
+-- jobs in order with the copies. After an abort, `undo` deletes the copies.
+
+-- outbox.job has no index for the look-ups of a merge, since every delivery would pay for it.
+CREATE TABLE outbox.backfill_job (
+    job_id          bigint      NOT NULL,
+    destination     text        NOT NULL,
+    topic           text        NOT NULL,
+    entity_key      text,
+    idempotency_key text        NOT NULL,
+    created_at      timestamptz NOT NULL,
+    sent            boolean     NOT NULL, -- the receiver may have processed the job
+    new_id          bigint,               -- the id that the job gets if it has to be moved
+    CONSTRAINT backfill_job_pkey PRIMARY KEY (job_id)
+);
+
+-- A merge asks whether the destination has an event, and whether it was sent a later job of an entity.
+CREATE INDEX backfill_job_key ON outbox.backfill_job (idempotency_key);
+CREATE INDEX backfill_job_sent ON outbox.backfill_job (destination, entity_key, job_id) WHERE sent;
+
+COMMENT ON TABLE outbox.backfill_job IS
+    'The jobs that a destination has of its own, while a backfill merges others with them.';
+
+-- Assigns the next reserved ids to the jobs `scanned_ids`, in their order. The source's jobs `ids` among them are
+-- copied under these ids, and those in `late_ids` are marked as a redrive. For the destination's own jobs, the new id
+-- is only noted. `IS TRUE` keeps the planner from using an index for a condition, so rows are found by their ids.
+CREATE FUNCTION outbox.copy_missing_jobs(destination text, scanned_ids bigint[], ids bigint[], late_ids bigint[])
+    RETURNS void
+    LANGUAGE sql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH assigned AS MATERIALIZED (
+        SELECT s.id, b.next_id + b.numbered + s.place - 1 AS new_id
+          FROM outbox.backfill b
+         CROSS JOIN unnest(scanned_ids) WITH ORDINALITY AS s (id, place)
+         WHERE b.destination = copy_missing_jobs.destination AND b.phase = 'copy'
+    ),
+    noted AS (
+        UPDATE outbox.backfill_job n
+           SET new_id = a.new_id
+          FROM assigned a
+         WHERE n.job_id = a.id AND (n.destination = copy_missing_jobs.destination) IS TRUE
+    ),
+    added AS (
+        -- created_at follows the order of ids, as everywhere.
+        INSERT INTO outbox.job (id, destination, redrive, topic, entity_key, idempotency_key, created_at, run_at,
+                                scheduled_at, priority, max_attempts, content_type, traceparent, tracestate, headers,
+                                payload, body)
+        OVERRIDING SYSTEM VALUE
+        SELECT a.new_id, b.destination, j.id = ANY (late_ids), j.topic, j.entity_key, j.idempotency_key,
+               b.started_at, greatest(b.started_at, j.scheduled_at),
+               CASE WHEN j.scheduled_at > now() THEN j.scheduled_at END,
+               j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body
+          FROM outbox.backfill b
+          JOIN assigned a ON a.id = ANY (ids)
+          JOIN outbox.job j ON j.id = a.id AND (j.destination = b.source AND j.status <> 'discarded') IS TRUE
+         WHERE b.destination = copy_missing_jobs.destination
+        RETURNING redrive
+    )
+    UPDATE outbox.backfill b
+       SET numbered = b.numbered + (SELECT count(*) FROM assigned),
+           copied = b.copied + (SELECT count(*) FROM added),
+           late = b.late + (SELECT count(*) FROM added a WHERE a.redrive)
+     WHERE b.destination = copy_missing_jobs.destination
+$$;
+
+COMMENT ON FUNCTION outbox.copy_missing_jobs IS 'Copies jobs to a registered destination that is being backfilled.';
+
+-- Gives the destination's own jobs `ids` their place among the copies. A job keeps its state, its content and its
+-- failed attempts. If it was ever claimed, logs and receivers know its old id, so the audit log records the move.
+--
+-- The destination is paused and none of its jobs runs, so no replica has these ids.
+CREATE FUNCTION outbox.move_jobs(destination text, ids bigint[], actor text) RETURNS void
+    LANGUAGE sql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH removed AS (
+        DELETE FROM outbox.job j
+         USING outbox.backfill b
+         WHERE b.destination = move_jobs.destination AND b.phase = 'move' AND b.ended_at IS NULL
+           AND j.id = ANY (ids) AND (j.destination = b.destination) IS TRUE
+        RETURNING j AS job, j.id AS old_id, j.claims, j.created_at, b.started_at,
+                  (SELECT n.new_id FROM outbox.backfill_job n WHERE n.job_id = j.id) AS new_id
+    ),
+    added AS (
+        INSERT INTO outbox.job
+        OVERRIDING SYSTEM VALUE
+        SELECT m.*
+          FROM removed r
+         CROSS JOIN jsonb_populate_record(r.job, jsonb_build_object('id', r.new_id, 'created_at', r.started_at)) AS m
+    ),
+    followed AS (
+        UPDATE outbox.attempt a
+           SET job_id = r.new_id
+          FROM removed r
+         WHERE a.job_id = ANY (ids) AND a.job_id = r.old_id
+    )
+    INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)
+    SELECT move_jobs.actor, 'move', r.new_id, move_jobs.destination,
+           jsonb_build_object('old_id', r.old_id, 'inserted', r.created_at)
+      FROM removed r
+     WHERE r.claims > 0
+$$;
+
+COMMENT ON FUNCTION outbox.move_jobs IS
+    'Gives jobs of a destination new ids, in order with the copies of its backfill.';

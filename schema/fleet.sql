@@ -1,0 +1,126 @@
+-- What the replicas share: who is alive, and the figures for metrics, the dashboard and autoscalers.
+--
+-- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+
+
+-- Replicas
+--
+-- Replicas never connect to each other. Through these rows they divide the limits that hold for all of them together,
+-- and learn of a Retry-After that another one has received. docs/design/fleet.md explains how.
+
+CREATE TABLE outbox.replica (
+    name         text        NOT NULL,
+    version      text        NOT NULL,
+    started_at   timestamptz NOT NULL,
+    seen_at      timestamptz NOT NULL DEFAULT now(), -- its last beat
+    -- Its first beat after the row was committed. A replica that was seen later has read this row.
+    joined_at    timestamptz,
+    destinations text[]      NOT NULL,
+    rate_totals  jsonb       NOT NULL DEFAULT '{}',
+    state        jsonb       NOT NULL DEFAULT '{}',
+    -- These reveal replicas that use one name for different receivers, which would split a destination's jobs.
+    fingerprint  text,
+    fingerprints jsonb       NOT NULL DEFAULT '{}',
+    CONSTRAINT replica_pkey PRIMARY KEY (name)
+);
+
+COMMENT ON TABLE outbox.replica IS
+    'One row for each replica, which updates it every 5 s; after 15 s without an update it does not count.';
+COMMENT ON COLUMN outbox.replica.destinations IS 'The destinations that it sends to.';
+COMMENT ON COLUMN outbox.replica.rate_totals IS 'The configured rate_per_s_total of each destination that has one.';
+COMMENT ON COLUMN outbox.replica.state IS
+    'By destination, what is not normal there: the state of its circuit breaker with its end, whether a limit for all '
+    'replicas is reached, and the last error. Times are in seconds since the epoch.';
+COMMENT ON COLUMN outbox.replica.fingerprint IS
+    'One slow, salted hash of the URLs and signing secrets of all its destinations; null until it has seen another '
+    'replica.';
+COMMENT ON COLUMN outbox.replica.fingerprints IS
+    'For each destination that it shares with a replica that has another fingerprint: such hashes of the URL and of '
+    'each signing secret, and since when, in seconds since the epoch.';
+
+
+-- Figures
+
+-- Some gauges cost a query. The first replica in each interval runs it, and the others read its result here.
+CREATE TABLE outbox.sample (
+    latest   boolean     NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    taken_at timestamptz NOT NULL DEFAULT now(),
+    taken_by text        NOT NULL,
+    gauges   jsonb       NOT NULL,
+    CONSTRAINT sample_pkey PRIMARY KEY (latest),
+    CONSTRAINT sample_is_one_row CHECK (latest)
+);
+
+-- The page that this stored comment means is docs/reference/metrics.md.
+COMMENT ON TABLE outbox.sample IS
+    'The latest values of the gauges in docs/metrics.md that cost a query: [name, destination, reason, value].';
+
+-- A replica's own counters end with its process, so every replica adds its attempts to these rows.
+CREATE TABLE outbox.traffic (
+    step        text        NOT NULL,
+    at          timestamptz NOT NULL,
+    destination text        NOT NULL,
+    delivered   integer     NOT NULL DEFAULT 0,
+    failed      integer     NOT NULL DEFAULT 0,
+    backlog     integer     NOT NULL DEFAULT 0,
+    dead        integer     NOT NULL DEFAULT 0,
+    durations   integer[]   NOT NULL DEFAULT '{}',
+    CONSTRAINT traffic_pkey PRIMARY KEY (step, at, destination),
+    CONSTRAINT traffic_step_is_known CHECK (step IN ('minute', 'hour'))
+) WITH (
+    -- The newest rows are updated every few seconds.
+    fillfactor = 70,
+    autovacuum_vacuum_scale_factor = 0.05
+);
+
+COMMENT ON TABLE outbox.traffic IS
+    'What all replicas did for each destination: minutes for 2 hours, hours for 8 days. Steps without attempts and '
+    'backlog have no row.';
+COMMENT ON COLUMN outbox.traffic.at IS 'When the step began.';
+COMMENT ON COLUMN outbox.traffic.failed IS 'Failed attempts, including those that were retried.';
+COMMENT ON COLUMN outbox.traffic.backlog IS 'The largest sampled number of jobs that waited; the samples have limits.';
+COMMENT ON COLUMN outbox.traffic.dead IS 'The largest sampled number of dead letters.';
+COMMENT ON COLUMN outbox.traffic.durations IS
+    'The number of attempts in each bucket of the metric relay.attempt.duration.';
+
+-- Autoscalers call this function. It leaves out the jobs that more replicas would not deliver either: their destination
+-- is paused, no replica sends to it, or a circuit breaker or a limit for all replicas holds it back. The recursion
+-- reads only the first row of each range of job_due, so a backlog does not make it slower.
+CREATE FUNCTION outbox.longest_wait_s() RETURNS double precision
+    LANGUAGE sql
+    STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET enable_bitmapscan = off
+AS $$
+    WITH RECURSIVE front AS (
+        (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at
+           FROM outbox.job j
+          WHERE j.status = 'pending'
+          ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
+          LIMIT 1)
+         UNION ALL
+        SELECT n.*
+          FROM front f
+         CROSS JOIN LATERAL (
+               SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at
+                 FROM outbox.job j
+                WHERE j.status = 'pending'
+                  AND (j.destination, j.priority, (j.attempts > 0)) > (f.destination, f.priority, f.retries)
+                ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
+                LIMIT 1
+               ) n
+    ),
+    live AS MATERIALIZED (
+        SELECT r.destinations, r.state FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s'
+    )
+    SELECT coalesce(max(extract(epoch FROM now() - f.run_at)), 0)::double precision
+      FROM front f
+     WHERE f.run_at <= now()
+       AND NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = f.destination AND d.paused_at IS NOT NULL)
+       AND EXISTS (SELECT FROM live l WHERE f.destination = ANY (l.destinations))
+       AND NOT EXISTS (SELECT FROM live l WHERE l.state -> f.destination ?| '{breaker,limited}')
+$$;
+
+COMMENT ON FUNCTION outbox.longest_wait_s IS
+    'For how many seconds the oldest due job has been due that another replica could deliver; 0 if there is none.';

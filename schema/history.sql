@@ -1,0 +1,85 @@
+-- What has happened to jobs and destinations: failed attempts, and the audit log.
+--
+-- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+
+
+-- Failed attempts
+--
+-- They say why a job is not delivered. A successful attempt writes no row here; see `locked_by` in job.sql.
+
+-- `job_id` is no foreign key, because that would lock the job's row for each failure.
+CREATE TABLE outbox.attempt (
+    job_id      bigint           NOT NULL,
+    claim       integer          NOT NULL,            -- the job's `claims`, which never repeats
+    attempt     integer          NOT NULL,            -- the job's `attempts`, which a redrive resets
+    failed_at   timestamptz      NOT NULL DEFAULT now(),
+    replica     text             NOT NULL,
+    error_class text             NOT NULL,
+    detail      text             NOT NULL,
+    status      integer,                              -- the HTTP status, if there was a response
+    duration_s  double precision NOT NULL,
+    response    bytea            NOT NULL DEFAULT '', -- the start of the response's body
+    trace_id    text,
+    CONSTRAINT attempt_pkey PRIMARY KEY (job_id, claim),
+    CONSTRAINT attempt_response_is_at_most_4_kib CHECK (octet_length(response) <= 4096),
+    CONSTRAINT attempt_trace_id_is_32_hex_digits CHECK (trace_id ~ '^[0-9a-f]{32}$')
+);
+
+-- Retention reads attempts by their age.
+CREATE INDEX attempt_failed_at ON outbox.attempt (failed_at);
+
+COMMENT ON TABLE outbox.attempt IS
+    'One row for each failed attempt, the newest 50 of a job, until their age deletes them.';
+
+-- Keeps the newest 50 attempts of a job, since a job can be redriven any number of times. It skips locked rows, so that
+-- a settle never waits for retention.
+CREATE FUNCTION outbox.forget_attempts() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    DELETE FROM outbox.attempt a
+     USING (SELECT b.job_id, b.claim
+              FROM outbox.attempt b
+             WHERE b.job_id = NEW.job_id
+               AND b.claim <= (SELECT k.claim
+                                 FROM outbox.attempt k
+                                WHERE k.job_id = NEW.job_id
+                                ORDER BY k.claim DESC
+                               OFFSET 50
+                                LIMIT 1)
+               FOR UPDATE SKIP LOCKED) surplus
+     WHERE a.job_id = surplus.job_id AND a.claim = surplus.claim;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER attempt_forget AFTER INSERT ON outbox.attempt
+    FOR EACH ROW
+    WHEN (NEW.claim > 50)
+    EXECUTE FUNCTION outbox.forget_attempts();
+
+
+-- The audit log
+--
+-- An operation is written in the transaction of its change. The relay's role can neither update nor delete one.
+
+CREATE TABLE outbox.operation (
+    id          bigint      GENERATED ALWAYS AS IDENTITY,
+    at          timestamptz NOT NULL DEFAULT now(),
+    actor       text        NOT NULL,              -- a person, or the name of a replica
+    verb        text        NOT NULL,              -- such as 'redrive' or 'pause'
+    job_id      bigint,                            -- NULL for an operation on a destination
+    destination text,
+    detail      jsonb       NOT NULL DEFAULT '{}', -- depends on the verb; the key `why` has the actor's reason
+    CONSTRAINT operation_pkey PRIMARY KEY (id),
+    CONSTRAINT operation_names_an_actor CHECK (actor <> '')
+);
+
+-- `relay job show` and `relay operations` read what was done to a job, or to a destination and its jobs.
+CREATE INDEX operation_job ON outbox.operation (job_id, id) WHERE job_id IS NOT NULL;
+CREATE INDEX operation_destination ON outbox.operation (destination, id);
+
+COMMENT ON TABLE outbox.operation IS
+    'One row for each thing that a person did to a job or a destination, or a replica that paused one; nothing '
+    'deletes them.';

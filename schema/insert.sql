@@ -1,0 +1,424 @@
+-- What happens inside a producer's INSERT. docs/produce/contract.md states the same for producers.
+--
+-- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+--
+-- This code runs in the application's transaction, so it is written to be cheap, and a fault in routing never fails the
+-- INSERT. One trigger takes five steps for each row:
+--
+--   1. It refuses a value in a column that belongs to the relay.
+--   2. It fills in the defaults.
+--   3. It checks the input.
+--   4. It routes a job without a destination to the subscribers of its topic.
+--   5. It wakes the replicas if they are idle.
+--
+-- Then the constraint in job.sql checks the row's state.
+
+
+-- The trigger
+
+-- The function runs as its owner, since a producer may neither read outbox.destination and the sequence of ids nor
+-- write a status.
+--
+-- The steps share one function, because each further trigger or call costs every INSERT CPU time. PL/pgSQL prepares an
+-- expression once in each transaction that reaches it, at a cost for each operator in it. So what few rows need stands
+-- behind an IF of its own, and not behind an AND.
+--
+-- Compatibility: programs match on the names in the errors, so each rule is reported as a constraint of its own, and
+-- keeps its name. job_topic_does_not_begin_with_relay refuses only the topics of outbox.is_event_topic.
+CREATE FUNCTION outbox.route() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    drawn bigint;
+    chosen text;
+    broken text;
+    subscribers text[];
+    fault text;
+    remedy text;
+    idle bigint;
+BEGIN
+    -- 1. A producer writes only DEFAULT into the relay's columns.
+    chosen := CASE
+        WHEN NEW.status IS DISTINCT FROM 'pending' THEN 'status'
+        WHEN NEW.holds_lane IS NOT TRUE THEN 'holds_lane'
+        WHEN NEW.redrive IS NOT FALSE THEN 'redrive'
+        WHEN NEW.attempts IS DISTINCT FROM 0 THEN 'attempts'
+        WHEN NEW.claims IS DISTINCT FROM 0 THEN 'claims'
+        WHEN NEW.locked_until IS NOT NULL THEN 'locked_until'
+        WHEN NEW.finished_at IS NOT NULL THEN 'finished_at'
+        WHEN NEW.locked_by IS NOT NULL THEN 'locked_by'
+        WHEN NEW.created_at IS DISTINCT FROM now() THEN 'created_at'
+        WHEN NEW.scheduled_at IS NOT NULL THEN 'scheduled_at'
+        WHEN NEW.reported_at IS NOT NULL THEN 'reported_at'
+    END;
+    IF chosen IS NULL THEN
+        -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.
+        BEGIN
+            drawn := currval('outbox.job_id_seq');
+        EXCEPTION WHEN object_not_in_prerequisite_state THEN
+            NULL; -- This session has drawn none.
+        END;
+    END IF;
+    -- `drawn` is null if another column was chosen.
+    IF (NEW.id = drawn) IS NOT TRUE THEN
+        IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
+            NULL; -- The owner has the privilege for the whole table, so restores and backfills may set every column.
+        ELSIF NEW.id < drawn AND EXISTS (SELECT FROM outbox.job j WHERE j.id = drawn AND j.created_at = now()) THEN
+            -- A function among the row's values has inserted a job of its own, after this row's id was drawn.
+            NEW.id := nextval('outbox.job_id_seq');
+        ELSE
+            chosen := coalesce(chosen, 'id');
+            RAISE EXCEPTION 'permission denied for table job'
+                USING ERRCODE = 'insufficient_privilege', SCHEMA = 'outbox', TABLE = 'job', COLUMN = chosen,
+                      DETAIL = format('Only the relay sets the column "%s".', chosen),
+                      HINT = 'Leave the column out, or write DEFAULT.';
+        END IF;
+    END IF;
+
+    -- 2. ORMs write NULL where they mean the default, a due time in the past means now, and SET LOCAL
+    -- outbox.traceparent applies to all jobs of a transaction. A restored row is older than this transaction and has
+    -- no such NULL, so it stays as it is.
+    IF NEW.run_at IS DISTINCT FROM NEW.created_at OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL
+       OR current_setting('outbox.traceparent', true) <> '' THEN
+        IF NEW.created_at = now() OR NEW.run_at IS NULL OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL THEN
+            NEW.priority := coalesce(NEW.priority, 1);
+            NEW.idempotency_key := coalesce(NEW.idempotency_key, gen_random_uuid()::text);
+            IF NEW.run_at > NEW.created_at THEN
+                NEW.scheduled_at := NEW.run_at;
+            ELSE
+                NEW.run_at := NEW.created_at;
+            END IF;
+            IF NEW.traceparent IS NULL THEN
+                -- A setting that was local to an earlier transaction is empty in this one, not unknown.
+                NEW.traceparent := nullif(current_setting('outbox.traceparent', true), '');
+                IF NEW.traceparent IS NOT NULL THEN
+                    NEW.tracestate := nullif(current_setting('outbox.tracestate', true), '');
+                END IF;
+            END IF;
+        END IF;
+    END IF;
+
+    -- 3. The rules for input. As among constraints, the first broken one in the order of names is reported. A restore
+    -- inserts claimed jobs too, which older versions accepted. Lengths are checked apart from characters, because
+    -- PostgreSQL is slow to match a bound such as {1,255}. Patterns with a backslash are in dollar quotes, because
+    -- the producer's session parses them, whatever its standard_conforming_strings.
+    IF NEW.claims = 0 THEN
+        broken := CASE
+            WHEN octet_length(NEW.entity_key) > 512 OR NEW.entity_key = ''
+                THEN 'job_entity_key_is_1_to_512_bytes'
+            WHEN octet_length(NEW.idempotency_key) > 255 OR NEW.idempotency_key ~ $re$^$|[^!-~]|[.,;"\\]$re$
+                THEN 'job_idempotency_key_is_visible_ascii_without_dot'
+            WHEN octet_length(NEW.payload::text) > 1048576
+                THEN 'job_payload_is_at_most_1_mib'
+            WHEN NOT isfinite(NEW.run_at)
+                THEN 'job_run_at_is_finite'
+            WHEN octet_length(NEW.topic) > 255 OR NEW.topic !~ '^[A-Za-z0-9_][A-Za-z0-9_.:/-]*$'
+                THEN 'job_topic_is_dotted_words'
+        END;
+        IF NEW.destination IS NOT NULL THEN
+            IF octet_length(NEW.destination) > 63 OR NEW.destination !~ '^[a-z0-9][a-z0-9_-]*$' THEN
+                broken := 'job_destination_is_a_lower_case_name';
+            END IF;
+        END IF;
+        IF NEW.body IS NOT NULL OR NEW.content_type IS NOT NULL OR NEW.headers IS NOT NULL THEN
+            broken := least(broken COLLATE "C", CASE
+                WHEN NEW.body IS NOT NULL AND NEW.content_type IS NULL
+                    THEN 'job_body_needs_a_content_type'
+                WHEN octet_length(NEW.content_type) > 255 OR NEW.content_type !~ '^[!-~]([ -~]*[!-~])?$'
+                    THEN 'job_content_type_is_a_header_value'
+                WHEN NEW.headers @? '$.keyvalue().key ? (!(@ like_regex "^[-!#$%&''*+.^_`|~0-9A-Za-z]{1,128}$"))'
+                    THEN 'job_header_names_are_tokens'
+                WHEN NEW.headers @? $path$ $.* ? (!(@ like_regex "^([!-~]([ -~\t]*[!-~])?)?$"))$path$
+                    THEN 'job_header_values_are_visible_ascii'
+                WHEN jsonb_typeof(NEW.headers) <> 'object' OR NEW.headers @? 'strict $.* ? (@.type() != "string")'
+                    THEN 'job_headers_are_an_object_of_strings'
+                WHEN octet_length(NEW.headers::text) > 8192
+                    THEN 'job_headers_are_at_most_8_kib'
+                WHEN NEW.headers @? '$.keyvalue().key ? (@ like_regex "^(host|content-length|content-type|user-agent|idempotency-key|webhook-.*|traceparent|tracestate|relay-.*|connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|expect)$" flag "i")'
+                    THEN 'job_headers_leave_reserved_names_alone'
+                WHEN octet_length(NEW.body) > 1048576
+                    THEN 'job_payload_is_at_most_1_mib'
+            END);
+        END IF;
+    END IF;
+    -- Only the owner inserts the relay's events. This rule ranks before the last two of those above.
+    IF starts_with(NEW.topic, 'relay.') THEN
+        IF outbox.is_event_topic(NEW.topic)
+           AND (broken IS NULL OR broken IN ('job_run_at_is_finite', 'job_topic_is_dotted_words'))
+           AND NOT pg_has_role(current_setting('outbox.inserter'),
+                               (SELECT c.relowner FROM pg_class c WHERE c.oid = TG_RELID), 'USAGE') THEN
+            RAISE EXCEPTION 'new row for relation "job" violates check constraint "job_topic_does_not_begin_with_relay"'
+                USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job',
+                      CONSTRAINT = 'job_topic_does_not_begin_with_relay',
+                      DETAIL = format('The topic "%s" is reserved for events of the relay.', NEW.topic);
+        END IF;
+    END IF;
+    IF broken IS NOT NULL THEN
+        RAISE EXCEPTION 'new row for relation "job" violates check constraint "%"', broken
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken;
+    END IF;
+
+    -- 4. Fan-out: the row becomes the first subscriber's job, so that RETURNING answers; the others get copies.
+    IF NEW.destination IS NULL THEN
+        -- A restored row without a destination is unrouted or discarded.
+        IF NEW.status IS DISTINCT FROM 'pending' THEN
+            RETURN NEW;
+        END IF;
+        -- Only the look-ups are guarded. A handler round the INSERT as well would use a transaction id for each row.
+        BEGIN
+            IF NOT (NEW.entity_key IS NOT NULL AND pg_relation_size('outbox.routing_failure') > 0
+                    AND outbox.awaits_routing(NEW.entity_key)) THEN
+                subscribers := outbox.subscribers(NEW.topic);
+            END IF;
+        EXCEPTION WHEN OTHERS THEN
+            fault := SQLERRM;
+        END;
+        NEW.destination := subscribers[1];
+
+        IF NEW.destination IS NULL THEN
+            -- Without even an empty list of subscribers, the job has to be routed later.
+            IF subscribers IS NULL THEN
+                BEGIN
+                    INSERT INTO outbox.routing_failure (job_id, entity_key) VALUES (NEW.id, NEW.entity_key)
+                        ON CONFLICT (job_id) DO NOTHING;
+                    remedy := 'a replica routes it';
+                EXCEPTION WHEN OTHERS THEN
+                    fault := coalesce(fault, SQLERRM);
+                    remedy := 'you run `relay route`';
+                END;
+                IF fault IS NOT NULL THEN
+                    RAISE WARNING 'outbox: routing of topic "%" failed, the job waits as unrouted until %: %',
+                        NEW.topic, remedy, fault;
+                END IF;
+            END IF;
+            NEW.status := 'unrouted';
+            RETURN NEW;
+        ELSIF subscribers[2] IS NOT NULL THEN
+            INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, run_at, scheduled_at, priority,
+                                    max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+            SELECT unnest(subscribers[2:]), NEW.topic, NEW.entity_key, NEW.idempotency_key, NEW.run_at,
+                   NEW.scheduled_at, NEW.priority, NEW.max_attempts, NEW.content_type, NEW.traceparent, NEW.tracestate,
+                   NEW.headers, NEW.payload, NEW.body;
+        END IF;
+    END IF;
+
+    -- 5. Wakes idle replicas for a job that is due before their next poll. The flag holds the second in which one was
+    -- last seen, or 0; replicas of schema 9 write 1. Without a destination as payload, a replica looks when the next job
+    -- becomes due.
+    idle := pg_sequence_last_value('outbox.idle');
+    IF idle > 0 THEN
+        IF (idle = 1 OR abs(idle - date_part('epoch', clock_timestamp())) < 15)
+           AND date_part('epoch', NEW.run_at) < date_part('epoch', clock_timestamp()) + 6 THEN
+            PERFORM pg_notify('outbox', CASE WHEN NEW.run_at <= NEW.created_at THEN NEW.destination ELSE '' END);
+        END IF;
+    END IF;
+    RETURN NEW;
+END
+$$;
+
+-- A function that runs as its owner cannot see who inserts. The WHEN clause is always true, and tells it: PostgreSQL
+-- evaluates the clause as the inserting role just before each call, so that role cannot put another name in between.
+--
+-- Compatibility: the trigger and its function are named after step 4 alone, because `relay check` of earlier releases
+-- recognises them by these names.
+CREATE TRIGGER job_route BEFORE INSERT ON outbox.job
+    FOR EACH ROW
+    WHEN (pg_catalog.set_config('outbox.inserter', current_user, true) IS NOT NULL)
+    EXECUTE FUNCTION outbox.route();
+
+
+-- Subscribers
+
+-- relay/rules/topics.py has the same rule.
+CREATE FUNCTION outbox.is_event_topic(topic text) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN topic ~ '^relay[.]((backfill|destination|endpoint|entity|job|replay)[.]|operation$)';
+END
+$$;
+
+COMMENT ON FUNCTION outbox.is_event_topic IS 'Whether a topic is reserved for events of the relay.';
+
+-- Returns the names in order. `*` does not include the relay's events. The function lists every pattern that would
+-- match the topic, and looks these up in the index destination_topics, so it need not try the patterns of each
+-- destination.
+CREATE FUNCTION outbox.subscribers(topic text) RETURNS text[]
+    LANGUAGE plpgsql
+    STABLE
+    STRICT
+    SET search_path = pg_catalog, pg_temp
+    -- Somebody's ALTER TABLE of the registry does not hold up business: then the job waits as unrouted.
+    SET lock_timeout = '250ms'
+    -- The relay's sessions switch bitmap scans off, and destination_topics has no other kind.
+    SET enable_bitmapscan = on
+    -- PostgreSQL would otherwise plan the query again for each topic.
+    SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    -- For order.paid these are order.paid, * and order.*.
+    patterns text[] := ARRAY[topic];
+    prefix text := '';
+    word text;
+    names text[];
+BEGIN
+    FOREACH word IN ARRAY string_to_array(left(topic, 255), '.') LOOP
+        patterns := patterns || (prefix || '*');
+        prefix := prefix || word || '.';
+    END LOOP;
+    IF starts_with(topic, 'relay.') THEN
+        IF outbox.is_event_topic(topic) THEN
+            patterns := array_remove(patterns, '*');
+        END IF;
+    END IF;
+    names := ARRAY(SELECT d.name FROM outbox.destination d WHERE d.retired_at IS NULL AND d.topics && patterns);
+    -- A sort costs time even for one row.
+    IF names[2] IS NULL THEN
+        RETURN names;
+    END IF;
+    RETURN ARRAY(SELECT unnest(names) ORDER BY 1);
+END
+$$;
+
+COMMENT ON FUNCTION outbox.subscribers IS 'The registered destinations that subscribe to a topic.';
+
+
+-- Jobs that are routed later
+--
+-- A job waits as `unrouted` for one of two reasons. If nobody subscribes to its topic, it waits for `relay route`. If
+-- the look-up of its subscribers failed, it has a row in outbox.routing_failure, and a replica routes it. Later jobs of
+-- its entity then wait too, so that they do not overtake it.
+
+-- Compatibility: this is a table and not an indexed column of outbox.job, because building an index on that table in a
+-- migration would block the producers.
+CREATE TABLE outbox.routing_failure (
+    job_id     bigint NOT NULL,
+    entity_key text,
+    CONSTRAINT routing_failure_pkey PRIMARY KEY (job_id)
+) WITH (
+    -- Vacuum shrinks the empty table to no pages, after which an INSERT of a job does not read it.
+    autovacuum_vacuum_threshold = 0,
+    autovacuum_vacuum_scale_factor = 0
+);
+
+CREATE INDEX routing_failure_entity ON outbox.routing_failure (entity_key);
+
+COMMENT ON TABLE outbox.routing_failure IS
+    'The unrouted jobs that a replica will route: their routing failed, or that of an earlier job of their entity. '
+    'Usually empty.';
+
+-- Returns whether an earlier job of the entity still has to be routed. A row stays behind if an operator routes or
+-- cancels its job, so the job's status decides. The plan is kept for the session, and is usually made while the table
+-- is empty, so the settings force it to use the index.
+CREATE FUNCTION outbox.awaits_routing(entity_key text) RETURNS boolean
+    LANGUAGE plpgsql
+    STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET enable_bitmapscan = off
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT
+                     FROM outbox.routing_failure f
+                    WHERE f.entity_key = awaits_routing.entity_key
+                      AND (SELECT j.status FROM outbox.job j WHERE j.id = f.job_id) = 'unrouted');
+END
+$$;
+
+-- Routes unrouted jobs as the trigger does: the row becomes the first subscriber's job and keeps its id, and the others
+-- get copies with new ids. A job without a subscriber stays as it is. `run_at` is kept, so a job takes the place in the
+-- queue that it would have had. The function runs as its owner, because the relay's role may not insert jobs.
+--
+-- It waits for locked rows. Two calls at once lock in the order of ids before they draw any, so the copies of a lane
+-- are in the order of its jobs, whichever call makes them.
+CREATE FUNCTION outbox.route_unrouted(ids bigint[]) RETURNS TABLE (id bigint, destinations text[])
+    LANGUAGE sql
+    VOLATILE
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH wanted AS MATERIALIZED (
+        SELECT w.id, outbox.subscribers(w.topic) AS names
+          FROM outbox.job w
+         WHERE w.id = ANY (route_unrouted.ids) AND w.status = 'unrouted'
+         ORDER BY w.id
+    ),
+    locked AS MATERIALIZED (
+        SELECT w.names, j.*
+          FROM wanted w
+         CROSS JOIN LATERAL (
+               SELECT k.* FROM outbox.job k WHERE k.id = w.id AND k.status = 'unrouted' FOR UPDATE
+               ) j
+         WHERE cardinality(w.names) > 0
+    ),
+    routed AS (
+        UPDATE outbox.job j
+           SET status = 'pending',
+               destination = (SELECT l.names[1] FROM locked l WHERE l.id = j.id)
+         WHERE j.id = ANY (ARRAY(SELECT l.id FROM locked l))
+    ),
+    copied AS (
+        INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, created_at, run_at, scheduled_at,
+                                priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+        SELECT n.name, l.topic, l.entity_key, l.idempotency_key, l.created_at, l.run_at, l.scheduled_at,
+               l.priority, l.max_attempts, l.content_type, l.traceparent, l.tracestate, l.headers, l.payload, l.body
+          FROM locked l
+         CROSS JOIN unnest(l.names[2:]) AS n (name)
+         ORDER BY l.id, n.name
+    )
+    SELECT l.id, l.names FROM locked l
+$$;
+
+COMMENT ON FUNCTION outbox.route_unrouted IS 'Sends unrouted jobs on to those who subscribe by now.';
+
+
+-- The idle flag
+
+-- A transaction with a NOTIFY holds a server-wide lock while it commits, so producers send one only while a replica is
+-- idle. This flag has the second in which an idle replica was last seen, or 0. It counts for 15 s, so the flag of a
+-- killed replica expires. It is a sequence, because a sequence is read and written outside of transactions: its value
+-- is always current, and nobody waits for a row lock.
+--
+-- Compatibility: replicas of schema 9 write 1, which counts without a time limit.
+CREATE SEQUENCE outbox.idle MINVALUE 0 START 0 CACHE 1;
+
+
+-- Order without a row to lock
+
+-- An id is drawn at the INSERT, so two transactions can commit in the opposite order of their ids. A producer prevents
+-- that by locking the entity's business row first. Without such a row it calls this function, which locks the entity
+-- key until the transaction ends. The function runs with the caller's privileges.
+CREATE FUNCTION outbox.enqueue_ordered(
+    topic           text,
+    entity_key      text,
+    payload         json        DEFAULT NULL,
+    destination     text        DEFAULT NULL,
+    idempotency_key text        DEFAULT NULL,
+    run_at          timestamptz DEFAULT NULL,
+    priority        smallint    DEFAULT NULL,
+    max_attempts    integer     DEFAULT NULL,
+    headers         jsonb       DEFAULT NULL,
+    body            bytea       DEFAULT NULL,
+    content_type    text        DEFAULT NULL,
+    traceparent     text        DEFAULT NULL,
+    tracestate      text        DEFAULT NULL
+) RETURNS bigint
+    LANGUAGE sql
+    VOLATILE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT pg_advisory_xact_lock(hashtextextended(enqueue_ordered.entity_key, 7236828793));
+    INSERT INTO outbox.job (topic, entity_key, payload, destination, idempotency_key, run_at, priority, max_attempts,
+                            headers, body, content_type, traceparent, tracestate)
+    VALUES (enqueue_ordered.topic, enqueue_ordered.entity_key, enqueue_ordered.payload, enqueue_ordered.destination,
+            enqueue_ordered.idempotency_key, enqueue_ordered.run_at, enqueue_ordered.priority,
+            enqueue_ordered.max_attempts, enqueue_ordered.headers, enqueue_ordered.body, enqueue_ordered.content_type,
+            enqueue_ordered.traceparent, enqueue_ordered.tracestate)
+    RETURNING id;
+$$;
+
+COMMENT ON FUNCTION outbox.enqueue_ordered IS
+    'Inserts a job; ids of one entity are then in the order of commits. Returns the id.';

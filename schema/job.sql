@@ -1,0 +1,185 @@
+-- The jobs: their table, the states that a row can have, and the indexes.
+--
+-- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+
+CREATE SCHEMA outbox;
+
+-- One row is one event for one destination. A producer inserts it (insert.sql), a replica claims it and settles it, and
+-- retention deletes it. The jobs with the same destination and entity key are a lane, which is delivered in the order
+-- of ids. ARCHITECTURE.md lists every change of `status`.
+CREATE TABLE outbox.job (
+    -- Without a cache, all sessions draw their ids in one order.
+    id              bigint      GENERATED ALWAYS AS IDENTITY (CACHE 1),
+
+    -- The state. These columns are stored together and before the content, so that an UPDATE that stays on its page
+    -- logs only their bytes, and not the payload again.
+    status          text        NOT NULL DEFAULT 'pending',
+    holds_lane      boolean     NOT NULL DEFAULT true,  -- the job counts for the order of its lane
+    redrive         boolean     NOT NULL DEFAULT false, -- the request has the header Relay-Redrive
+    attempts        integer     NOT NULL DEFAULT 0,
+    claims          integer     NOT NULL DEFAULT 0,     -- never decreases, unlike `attempts`
+    run_at          timestamptz NOT NULL DEFAULT now(),
+    locked_until    timestamptz,                        -- the end of the lease
+    finished_at     timestamptz,
+    -- Compatibility: a delivered job has the HTTP status of the response here, such as '200', or NULL if its replica
+    -- did not record one. `run_at` is then the start of the last attempt. New columns for them would be stored behind
+    -- the payload, which each delivery would log again, and reordering the columns would rewrite every user's table.
+    locked_by       text,
+
+    -- The event and how to send it. docs/produce/contract.md explains the columns that a producer writes.
+    priority        smallint    NOT NULL DEFAULT 1,
+    max_attempts    integer,
+    created_at      timestamptz NOT NULL DEFAULT now(),
+    scheduled_at    timestamptz,
+    destination     text,                               -- NULL until the job is routed
+    topic           text        NOT NULL,
+    entity_key      text,                               -- NULL for an unordered job, which is in no lane
+    idempotency_key text        NOT NULL DEFAULT gen_random_uuid()::text,
+    content_type    text,
+    traceparent     text,
+    tracestate      text,
+    headers         jsonb,
+    payload         json,                               -- not jsonb, which would change the bytes that are signed
+    body            bytea,
+
+    -- Compatibility: this column is state too, but PostgreSQL can add a column only at the end. It is rarely written.
+    reported_at     timestamptz,
+
+    CONSTRAINT job_pkey PRIMARY KEY (id)
+) WITH (
+    -- Each page has room for the new versions of its rows that the claim and the settle write.
+    fillfactor = 50,
+    -- Every job leaves dead rows, and by default vacuum would wait until they are a fifth of the table.
+    autovacuum_vacuum_scale_factor = 0.01,
+    autovacuum_vacuum_threshold = 1000,
+    autovacuum_vacuum_insert_scale_factor = 0.05,
+    autovacuum_analyze_scale_factor = 0.05,
+    autovacuum_vacuum_cost_delay = 0
+);
+
+-- The content is not compressed, so that a claim need not decompress it.
+ALTER TABLE outbox.job
+    ALTER COLUMN payload SET STORAGE EXTERNAL,
+    ALTER COLUMN body SET STORAGE EXTERNAL;
+
+COMMENT ON TABLE outbox.job IS 'One job for one destination. Producers insert; only the relay updates.';
+COMMENT ON COLUMN outbox.job.id IS 'Order within (destination, entity_key).';
+COMMENT ON COLUMN outbox.job.holds_lane IS
+    'The job is, or stands behind, the holder of its lane; true for a dead job whose lane stands still.';
+COMMENT ON COLUMN outbox.job.attempts IS 'Spent of the retry budget; counted when the job is claimed.';
+COMMENT ON COLUMN outbox.job.claims IS 'How often the job was claimed; with locked_by it is the fencing token.';
+COMMENT ON COLUMN outbox.job.run_at IS
+    'When the job is due; the relay moves it on a retry. Of a delivered job, when its last attempt began.';
+COMMENT ON COLUMN outbox.job.locked_by IS
+    'Of a running job, the replica and the statement that claimed it. Of a delivered job, the HTTP status of the '
+    'response.';
+COMMENT ON COLUMN outbox.job.scheduled_at IS
+    'The run_at that the producer asked for, where it lay in the future; after a replay, when the job became due '
+    'again.';
+COMMENT ON COLUMN outbox.job.reported_at IS 'When an event was written because this dead job holds back others.';
+
+
+-- Rules for every row
+--
+-- PostgreSQL parses every CHECK of a table for each statement, but a function only once for each session. So one
+-- constraint calls one function with all rules that must hold after an UPDATE too. insert.sql checks the other input.
+
+-- Returns true, or raises check_violation with the name of the first broken rule. As in a CHECK, NULL breaks no rule.
+-- It takes columns and not the row, since PostgreSQL would copy the row together with its payload.
+--
+-- Compatibility: programs match on the names in these errors, so each rule is reported as a constraint of its own.
+CREATE FUNCTION outbox.check_job(
+    status text, holds_lane boolean, attempts integer, claims integer, run_at timestamptz, locked_until timestamptz,
+    finished_at timestamptz, locked_by text, priority smallint, max_attempts integer, created_at timestamptz,
+    scheduled_at timestamptz, destination text, entity_key text, payloads integer
+) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    broken text;
+BEGIN
+    -- A usual new job breaks no rule, and this test is much shorter than the rules. Running and finished jobs skip it.
+    IF locked_until IS NULL AND finished_at IS NULL THEN
+        IF status = 'pending' AND holds_lane AND attempts = 0 AND claims = 0 AND payloads = 1
+           AND priority = ANY ('{0,1,2,3}') AND run_at = created_at AND isfinite(run_at) AND destination IS NOT NULL
+           AND max_attempts IS NULL AND scheduled_at IS NULL AND locked_by IS NULL THEN
+            RETURN true;
+        END IF;
+    END IF;
+    broken := CASE
+        WHEN attempts NOT BETWEEN 0 AND claims
+            THEN 'job_attempts_within_claims'
+        WHEN status = 'blocked' AND entity_key IS NULL
+            THEN 'job_blocked_has_an_entity'
+        WHEN (status IN ('done', 'dead', 'discarded')) <> (finished_at IS NOT NULL)
+            THEN 'job_finished_has_a_time'
+        WHEN CASE WHEN status IN ('done', 'discarded') THEN holds_lane
+                  WHEN status = 'dead' THEN holds_lane AND entity_key IS NULL
+                  ELSE NOT holds_lane END
+            THEN 'job_holds_lane_until_finished'
+        WHEN max_attempts NOT BETWEEN 1 AND 1000
+            THEN 'job_max_attempts_is_1_to_1000'
+        WHEN claims = 0 AND payloads <> 1
+            THEN 'job_needs_exactly_one_of_payload_and_body'
+        WHEN priority NOT BETWEEN 0 AND 3
+            THEN 'job_priority_is_0_to_3'
+        WHEN (status = 'running') <> (locked_until IS NOT NULL)
+             OR CASE status WHEN 'running' THEN locked_by IS NULL
+                            WHEN 'done' THEN octet_length(locked_by) <> 3
+                            ELSE locked_by IS NOT NULL END
+            THEN 'job_running_has_a_lease'
+        WHEN status = 'running' AND claims = 0
+            THEN 'job_running_was_claimed'
+        WHEN status NOT IN ('pending', 'running', 'blocked', 'done', 'dead', 'discarded', 'unrouted')
+            THEN 'job_status_is_known'
+        WHEN NOT (isfinite(created_at) AND isfinite(scheduled_at) AND isfinite(run_at) AND isfinite(locked_until)
+                  AND isfinite(finished_at))
+            THEN 'job_times_are_finite'
+        WHEN CASE WHEN destination IS NULL THEN status NOT IN ('unrouted', 'discarded') ELSE status = 'unrouted' END
+            THEN 'job_without_destination_is_unrouted'
+    END;
+    IF broken IS NOT NULL THEN
+        RAISE EXCEPTION 'new row for relation "job" violates check constraint "%"', broken
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken;
+    END IF;
+    RETURN true;
+END
+$$;
+
+ALTER TABLE outbox.job ADD CONSTRAINT job_is_valid CHECK (outbox.check_job(
+    status, holds_lane, attempts, claims, run_at, locked_until, finished_at, locked_by, priority, max_attempts,
+    created_at, scheduled_at, destination, entity_key, num_nonnulls(payload, body)));
+
+
+-- Indexes
+--
+-- Each one is partial, so a delivered job is only in the primary key and in job_finished.
+
+-- Claims read the due jobs here. For each destination and priority, first attempts and retries are separate ranges, so
+-- that a claim finds a new job behind any number of due retries.
+CREATE INDEX job_due ON outbox.job (destination, priority, (attempts > 0), run_at, id) WHERE status = 'pending';
+
+-- At most one job of a lane runs, whatever a replica does. Unordered jobs do not conflict, because their key is NULL.
+-- The sweep reads this index for expired leases.
+CREATE UNIQUE INDEX job_running ON outbox.job (destination, entity_key) WHERE status = 'running';
+
+-- The lowest id of a lane is its next job.
+--
+-- Compatibility: running jobs are in this index too. Leaving them out would save some write-ahead log, but replicas of
+-- earlier releases could not find a lane's next job.
+CREATE INDEX job_lane ON outbox.job (destination, entity_key, id) WHERE holds_lane AND entity_key IS NOT NULL;
+
+-- Retention and replays read finished jobs by their age.
+CREATE INDEX job_finished ON outbox.job (finished_at) WHERE status IN ('done', 'discarded');
+
+-- Operators list the dead letters and the unrouted jobs.
+CREATE INDEX job_dead ON outbox.job (destination, id) WHERE status = 'dead';
+CREATE INDEX job_unrouted ON outbox.job (id) WHERE status = 'unrouted';
+
+-- Retention reads dead letters by their age. Every dead letter has a `finished_at`: the second condition only keeps the
+-- index out of the plans of statements that do not ask for that time.
+CREATE INDEX job_died ON outbox.job (finished_at) WHERE status = 'dead' AND finished_at IS NOT NULL;
+
+-- The dead letters that stop their lanes, for reports, and for a destination that changes to `on_dead: skip`.
+CREATE INDEX job_standing ON outbox.job (destination, id) WHERE status = 'dead' AND holds_lane;

@@ -1,0 +1,82 @@
+-- Who may do what. docs/deploy/database.md says how to grant these roles to the users of applications and replicas.
+--
+-- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+--
+-- The user of `relay migrate` owns every object. Each function sets its own search_path, so that a caller cannot
+-- replace the operators and functions that it uses.
+
+-- Roles belong to the cluster, so `relay migrate` creates only those that are missing.
+CREATE ROLE outbox_producer NOLOGIN;
+CREATE ROLE outbox_relay NOLOGIN;
+CREATE ROLE outbox_reader NOLOGIN;
+
+GRANT USAGE ON SCHEMA outbox TO outbox_producer, outbox_relay, outbox_reader;
+
+-- By default, PostgreSQL lets everybody execute a function. A trigger fires without that privilege.
+REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA outbox FROM PUBLIC;
+
+
+-- Everybody who writes a job
+
+-- The constraint of outbox.job calls this function with the writer's own privileges. It reads only its arguments. The
+-- two roles are named too, so that they keep working if an administrator revokes all functions from PUBLIC.
+GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_relay;
+
+-- Compatibility: only the relay's role needs these two, since the trigger runs as its owner. They reveal no secret.
+GRANT EXECUTE ON FUNCTION outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
+GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
+
+
+-- outbox_producer: applications
+--
+-- A producer inserts jobs and reads their ids. It cannot read a payload, or change or delete a job.
+
+GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at, priority,
+              max_attempts, traceparent, tracestate),
+      SELECT (id)
+   ON outbox.job TO outbox_producer;
+
+-- ORMs name every column, and PostgreSQL demands the privilege even if the value is DEFAULT. insert.sql refuses any
+-- other value in these columns. The grant must name columns, since a role with INSERT on the whole table may set them.
+GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
+              scheduled_at, reported_at)
+   ON outbox.job TO outbox_producer;
+
+GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
+
+
+-- outbox_relay: replicas and operators
+--
+-- The role has no INSERT on outbox.job. It adds jobs only through functions that copy a job or write an event.
+
+GRANT SELECT,         UPDATE, DELETE ON outbox.job             TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE         ON outbox.destination     TO outbox_relay;
+GRANT SELECT,                 DELETE ON outbox.routing_failure TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt         TO outbox_relay;
+GRANT SELECT, INSERT                 ON outbox.operation       TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.replica         TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE         ON outbox.sample          TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.traffic         TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE         ON outbox.replay          TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.replay_job      TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.backfill        TO outbox_relay;
+GRANT SELECT, INSERT,         DELETE ON outbox.backfill_job    TO outbox_relay;
+GRANT SELECT                         ON outbox.migration       TO outbox_relay;
+
+GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
+-- `relay check` and a starting replica test that these sequences are not behind their tables.
+GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
+
+GRANT EXECUTE ON FUNCTION
+    outbox.subscribers, outbox.route_unrouted,
+    outbox.reserve_ids, outbox.copy_jobs, outbox.undo_backfill, outbox.copy_missing_jobs, outbox.move_jobs,
+    outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids
+   TO outbox_relay;
+
+
+-- outbox_reader: support staff and autoscalers
+--
+-- The role reads every table, and so also the payloads.
+
+GRANT SELECT ON ALL TABLES IN SCHEMA outbox TO outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox.longest_wait_s TO outbox_reader;

@@ -1,0 +1,133 @@
+"""The files schema/*.sql build the same schema as the migrations.
+
+The two databases are compared as pg_dump prints them, so the comparison needs no list of what a schema can contain.
+"""
+
+import difflib
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.integration.schema.restored import program
+from tests.support.pages import ROOT, inline_code, table, text
+from tests.support.postgres import Postgres
+
+#: The definition of each object, by its type and name.
+Dump = dict[str, list[str]]
+
+# The map of the folder has the files in the order in which they depend on each other.
+FILES = re.findall(r"\[`(\w+\.sql)`\]", " ".join(row[0] for row in table("schema/README.md", "file")))
+
+# One mistake of each kind, by the object for which it must be reported.
+MISTAKES = {
+    "TABLE extra": "CREATE TABLE outbox.extra ()",
+    "TABLE sample": "ALTER TABLE outbox.sample DROP taken_by, ADD taken_by text NOT NULL",  # only the order differs
+    "TABLE replay": "ALTER TABLE outbox.replay ALTER collected SET DEFAULT true",
+    "TABLE replay_job": "ALTER TABLE outbox.replay_job ALTER answer TYPE varchar",
+    "TABLE attempt": "ALTER TABLE outbox.attempt DROP CONSTRAINT attempt_response_is_at_most_4_kib",
+    "TABLE traffic": "ALTER TABLE outbox.traffic SET (fillfactor = 71)",
+    "TABLE job": "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTENDED",
+    "SEQUENCE job_id_seq": "ALTER TABLE outbox.job ALTER id SET CACHE 2",
+    "INDEX job_dead": "DROP INDEX outbox.job_dead",
+    "TRIGGER replay replay_tell": "ALTER TABLE outbox.replay DISABLE TRIGGER replay_tell",
+    "FUNCTION tell_replay()": "UPDATE pg_proc SET prosrc = prosrc || '-- more' WHERE proname = 'tell_replay'",
+    "FUNCTION tell_pause()": "ALTER FUNCTION outbox.tell_pause RESET timezone",
+    "FUNCTION tell_failure()": "ALTER FUNCTION outbox.tell_failure SECURITY INVOKER",
+    "COMMENT COLUMN job.id": "COMMENT ON COLUMN outbox.job.id IS 'Another text.'",
+    "ACL TABLE operation": "GRANT DELETE ON outbox.operation TO outbox_relay",
+    "ACL COLUMN job.id": "REVOKE SELECT (id) ON outbox.job FROM outbox_producer",
+    "ACL FUNCTION needed_since()": "GRANT EXECUTE ON FUNCTION outbox.needed_since TO PUBLIC",
+    "ROLES": "ALTER ROLE outbox_reader LOGIN",
+}
+
+# The migrations have created the roles in this cluster already, so the files create theirs under this prefix.
+_PREFIX = "shown_"
+_HEADING = re.compile(r"^--\n-- Name: (.*?); Type: (.*?); Schema: .*\n--$", re.MULTILINE)
+# Empty lines, and what pg_dump writes around the objects. \restrict has a random key.
+_FRAME = re.compile(r"(--|-- PostgreSQL database dump complete|\\(un)?restrict .*)?")
+
+
+class Dumps(NamedTuple):
+    migrations: Dump
+    files: Dump
+    files_with_mistakes: Dump
+
+
+@pytest.fixture(scope="module")
+def dumps(postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory) -> Dumps:
+    folder = tmp_path_factory.mktemp("current_schema")
+    migrations = dump(postgres, postgres.create_database("from_migrations", template=template), folder)
+
+    dsn = postgres.create_database("from_files")
+    apply(postgres, dsn, folder, {name: text(f"schema/{name}") for name in FILES})
+    files = dump(postgres, dsn, folder, _PREFIX)
+
+    apply(postgres, dsn, folder, {"mistakes.sql": ";\n".join(MISTAKES.values())})
+    return Dumps(migrations, files, dump(postgres, dsn, folder, _PREFIX))
+
+
+def apply(postgres: Postgres, dsn: str, folder: Path, scripts: dict[str, str]) -> None:
+    """Runs SQL scripts with psql, so that an error names its file and line."""
+    for name, script in scripts.items():
+        (folder / name).write_text(script.replace("outbox_", f"{_PREFIX}outbox_"))
+    files = [f"--file={folder / name}" for name in scripts]
+    program(postgres, "psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", f"--dbname={dsn}", *files)
+
+
+def dump(postgres: Postgres, dsn: str, folder: Path, prefix: str = "") -> Dump:
+    """Returns the objects of a database and the relay's roles, whose names lose their `prefix`."""
+
+    def output(name: str, option: str) -> str:
+        program(postgres, name, option, f"--dbname={dsn}", f"--file={folder / 'dump'}")
+        return (folder / "dump").read_text()
+
+    roles = re.findall(rf"^.* (?:ROLE|TO) {prefix}outbox_.*$", output("pg_dumpall", "--roles-only"), re.MULTILINE)
+    objects = {"ROLES": [line.replace(f"{prefix}outbox_", "outbox_") for line in roles]}
+
+    _, *parts = _HEADING.split(output("pg_dump", "--schema-only").replace(f"{prefix}outbox_", "outbox_"))
+    for name, kind, definition in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+        lines = [line for line in definition.splitlines() if not _FRAME.fullmatch(line)]
+        # The order of grants has no meaning.
+        objects[f"{kind} {name}"] = sorted(lines) if kind == "ACL" else lines
+    return objects
+
+
+def differences(migrations: Dump, files: Dump) -> dict[str, str]:
+    """Returns a unified diff for each object that differs."""
+    found = {}
+    for name in sorted(migrations.keys() | files.keys()):
+        labels = (f"{name} in schema/migrations/", f"{name} in schema/*.sql")
+        if lines := list(difflib.unified_diff(migrations.get(name, []), files.get(name, []), *labels, lineterm="")):
+            found[name] = "\n".join(lines)
+    return found
+
+
+def test_the_files_build_the_same_schema_as_the_migrations(dumps: Dumps) -> None:
+    if found := differences(dumps.migrations, dumps.files):
+        advice = "Edit schema/*.sql to show what the migrations build: add the lines with -, and remove those with +."
+        pytest.fail("\n\n".join([advice, *found.values()]), pytrace=False)
+
+
+def test_the_comparison_finds_each_kind_of_mistake(dumps: Dumps) -> None:
+    assert differences(dumps.files, dumps.files_with_mistakes).keys() == MISTAKES.keys()
+
+
+def test_a_difference_shows_the_object_and_both_lines(dumps: Dumps) -> None:
+    lines = differences(dumps.files, dumps.files_with_mistakes)["TABLE replay"].splitlines()
+    assert [line for line in lines if line.startswith(("-", "+"))] == [
+        "--- TABLE replay in schema/migrations/",
+        "+++ TABLE replay in schema/*.sql",
+        "-    collected boolean DEFAULT false NOT NULL,",
+        "+    collected boolean DEFAULT true NOT NULL,",
+    ]
+
+
+def test_the_map_of_the_folder_has_every_file() -> None:
+    assert sorted(FILES) == sorted(file.name for file in (ROOT / "schema").glob("*.sql"))
+
+
+def test_the_map_of_the_folder_has_the_tables_of_each_file() -> None:
+    for name, (_, _, tables) in zip(FILES, table("schema/README.md", "file"), strict=False):
+        assert inline_code(tables) == re.findall(r"^CREATE TABLE outbox\.(\w+)", text(f"schema/{name}"), re.MULTILINE)
