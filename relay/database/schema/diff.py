@@ -55,7 +55,7 @@ def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
 def _catalog() -> dict[tuple[str, str], str]:
     """Returns each definition by (kind, name), as catalog.sql reads it after all migrations.
 
-    `make catalog` writes the file.
+    `make generate` writes the file.
     """
     lines = (importlib.resources.files("relay.database.schema") / "catalog.txt").read_text().splitlines()
     return {(kind, name): definition for kind, name, definition in (line.split("\t") for line in lines)}

@@ -1,4 +1,4 @@
-"""Writes relay/database/schema/catalog.txt, what the migrations build, from a fresh database: `make catalog`."""
+"""Writes relay/database/schema/catalog.txt, what the migrations build, from a fresh database: `make generate`."""
 
 import asyncio
 from pathlib import Path

@@ -25,9 +25,7 @@ def resident_mib(replica: Replica) -> float:
 
 
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="memory is read from /proc")
-async def test_memory_does_not_grow_with_the_jobs_delivered(
-    installation: Installation, connection: Connection
-) -> None:
+async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Installation, connection: Connection) -> None:
     sink = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
