@@ -15,6 +15,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -102,7 +103,9 @@ class Forked:
                 self._channel.close()
 
     def _read(self) -> int:
-        return NUMBER.unpack(self._channel.recv(NUMBER.size, socket.MSG_WAITALL))[0]
+        data = self._channel.recv(NUMBER.size, socket.MSG_WAITALL)
+        assert data, "tests.support.warm has ended; its error is in the output of the first test that used it"
+        return NUMBER.unpack(data)[0]
 
 
 @dataclass(frozen=True)
@@ -142,6 +145,15 @@ async def run_relay(
     """Runs a command with exactly these environment variables; returns its exit code, stdout and stderr."""
     started = await start_relay(arguments, environment, folder, **streams)
     return await started.ended()
+
+
+def completed(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+    """Runs a command in the current folder and blocks until it ends, as `subprocess.run` does."""
+    with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
+        code = Forked(arguments, environment, Path.cwd(), stdout=out.fileno(), stderr=err.fileno()).wait()
+        out.seek(0)
+        err.seek(0)
+        return subprocess.CompletedProcess(arguments, code, out.read(), err.read())
 
 
 async def read_pipe(descriptor: int) -> asyncio.StreamReader:

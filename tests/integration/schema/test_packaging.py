@@ -9,6 +9,7 @@ from pathlib import Path
 
 from relay.database.schema.migration import migrations
 from tests.integration.schema.snapshot import CATALOG
+from tests.support.command import completed
 
 ROOT = Path(__file__).parents[3]
 LOOK = """
@@ -22,8 +23,7 @@ print(json.dumps([relay.__file__, [each.checksum for each in migrations()], len(
 def relay(dsn: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs the command line in a separate process."""
     environment = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": dsn}
-    command = [sys.executable, "-m", "relay", *arguments]
-    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    return completed(arguments, environment)
 
 
 def test_a_checkout_finds_the_files_beside_the_package() -> None:

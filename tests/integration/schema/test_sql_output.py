@@ -1,7 +1,6 @@
 """Other tools can apply the output of `relay migrate --sql`, and leave nothing to migrate."""
 
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -19,14 +18,14 @@ from relay.local.postgres import find_binaries
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.rows import connected, value
 from tests.integration.schema.steps import NAMES
+from tests.support.command import completed
 from tests.support.pages import inline_code, snippet
 from tests.support.pages import text as page
 
 
 def script(*arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs the command without configuration and database."""
-    command = [sys.executable, "-m", "relay", "migrate", "--sql", *arguments]
-    return subprocess.run(command, env={"PATH": ""}, capture_output=True, text=True, check=False)
+    return completed(["migrate", "--sql", *arguments], {"PATH": ""})
 
 
 @pytest.fixture(scope="module")
