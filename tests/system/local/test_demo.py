@@ -33,8 +33,15 @@ def start(folder: Path, *arguments: str, **variables: str) -> subprocess.Popen[s
     )
 
 
-def test_the_demo_keeps_every_promise(folder: Path) -> None:
-    with start(folder, "--seconds", "8", "--json") as demo:
+def test_the_demo_keeps_every_promise_and_ignores_the_variables_of_libpq(folder: Path) -> None:
+    variables = {
+        "PGHOST": "/nowhere", "PGHOSTADDR": "no address", "PGPORT": "1", "PGUSER": "nobody", "PGDATABASE": "none",
+        "PGSERVICE": "none", "PGTARGETSESSIONATTRS": "standby", "PGOPTIONS": "-c default_transaction_read_only=on",
+        "PGPASSFILE": "/nowhere", "PGPASSWORD": "hunter2", "PGSSLMODE": "verify-full", "PGCHANNELBINDING": "require",
+        "PGREQUIREAUTH": "scram-sha-256", "PGREQUIREPEER": "somebody", "PGCLIENTENCODING": "SQL_ASCII",
+        "PGCONNECT_TIMEOUT": "1", "PGSYSCONFDIR": "/nowhere", "PGDATA": "/nowhere", "PGTZ": "Asia/Tokyo",
+    }  # fmt: skip
+    with start(folder, "--seconds", "8", "--json", **variables) as demo:
         output, _ = demo.communicate()
     assert demo.returncode == 0, output
     summary = json.loads(output.splitlines()[-1])
@@ -46,19 +53,6 @@ def test_the_demo_keeps_every_promise(folder: Path) -> None:
     assert summary["retries"] > 0
     assert processes_in(folder) == []
     assert list(folder.iterdir()) == []
-
-
-def test_the_demo_ignores_the_variables_of_libpq(folder: Path) -> None:
-    variables = {
-        "PGHOST": "203.0.113.1", "PGHOSTADDR": "203.0.113.1", "PGPORT": "1", "PGUSER": "nobody", "PGDATABASE": "none",
-        "PGSERVICE": "none", "PGTARGETSESSIONATTRS": "standby", "PGOPTIONS": "-c default_transaction_read_only=on",
-        "PGPASSFILE": "/nowhere", "PGPASSWORD": "hunter2", "PGSSLMODE": "verify-full", "PGCHANNELBINDING": "require",
-        "PGREQUIREAUTH": "scram-sha-256", "PGREQUIREPEER": "somebody", "PGCLIENTENCODING": "SQL_ASCII",
-        "PGCONNECT_TIMEOUT": "1", "PGSYSCONFDIR": "/nowhere", "PGDATA": "/nowhere", "PGTZ": "Asia/Tokyo",
-    }  # fmt: skip
-    with start(folder, "--seconds", "5", "--json", **variables) as demo:
-        output, _ = demo.communicate()
-    assert demo.returncode == 0, output
 
 
 def _maps(demo: subprocess.Popen[str]) -> str:
