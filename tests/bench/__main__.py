@@ -12,7 +12,7 @@ import platform
 from dataclasses import replace
 
 from relay.local.sandbox import Sandbox
-from tests.bench import deliveries, flat, long, many
+from tests.bench import deliveries, flat, insert, long, many
 from tests.bench.compared import FULL, QUICK, compare
 from tests.bench.measure import Bench
 from tests.bench.rig import receiver
@@ -53,6 +53,7 @@ def main() -> None:
             bench = Bench(sandbox, postgres, url)
             deliveries.table(deliveries.deliveries(bench, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
             report |= long.beside(sandbox, postgres, bench, amounts.jobs, SECONDS)
+    report |= insert.report()
     if not quick:
         long.alone(amounts.jobs, SECONDS)
         report |= long.older()

@@ -1,4 +1,4 @@
-"""The relay beside its peers in one run: deliveries, one job at a time, a trickle of jobs, and one hot entity."""
+"""The relay beside its peers in one run: deliveries, a job's life, one job at a time, a trickle, and one hot entity."""
 
 import asyncio
 from collections.abc import Mapping
@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from relay.local.sandbox import Sandbox
-from tests.bench import deliveries, hot, idle, race, rest, trickle
+from tests.bench import deliveries, hot, idle, life, race, rest, trickle
 from tests.bench.measure import Bench
 from tests.bench.running import running
 from tests.bench.sides import PEERS, RELAY, Side
@@ -39,12 +39,16 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
     bench = Bench(sandbox, postgres, url)
     found = deliveries.deliveries(bench, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
     deliveries.table(found, 500)
+    lives = life.lives(sandbox, postgres, url, amounts.jobs, amounts.rounds)
+    life.table(lives)
     quiet, columns = _quiet(sandbox, postgres, amounts)
     entities = [asyncio.run(_hot(sandbox, postgres, side, amounts.hot_s)) for side in hot.SIDES]
     hot.table(entities)
     columns |= deliveries.columns(found) | {"hot_per_s": {each.side: round(each.per_s, 1) for each in entities}}
+    columns |= life.columns(lives)
     report = {
         **deliveries.ratios(found),
+        **life.columns(lives),
         **quiet,
         "hot_per_s": columns["hot_per_s"],
         "vs_best_peer": _vs_best_peer(columns),

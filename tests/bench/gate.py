@@ -25,7 +25,14 @@ PAIRS_FLOOR = 3
 PEERS_FLOOR = 1.5
 PEERS_FLOORS = {"graphile-worker": 0.9, "pg-boss": 1.2}
 FLATNESS_CEILING = 1.5
+# What an INSERT may cost its producer; `python -m tests.bench.insert` checks these alone.
+_TIMES_TEXTBOOK = {"destination": 3.0, "topic": 4.0, "three_subscribers": 8.0}
+INSERT_CEILINGS = {
+    **{f"insert_vs_textbook.{case}{size}": most for size in ("", "_5000") for case, most in _TIMES_TEXTBOOK.items()},
+    **{f"batch_vs_schema_32.{how}_{case}": 1.0 for how in ("multi_row", "copy") for case in _TIMES_TEXTBOOK},
+}
 CEILINGS = {
+    **INSERT_CEILINGS,
     # Of 5,000 destinations with nothing to do beside 10: a replica all but sleeps, and a page is in proportion.
     "idle_cpu_5000_vs_10": 8.0,
     "scrape_cpu_5000_vs_10": 500.0,
@@ -49,6 +56,15 @@ def figure(figures: Mapping[str, Any], name: str) -> Any:
     return functools.reduce(operator.getitem, name.split("."), figures)
 
 
+def above(figures: Mapping[str, Any], ceilings: Mapping[str, float]) -> list[str]:
+    """A sentence for each figure that is above its ceiling; KeyError when one is missing."""
+    return [
+        f"{name} is {value}, more than {ceiling:g}"
+        for name, ceiling in ceilings.items()
+        if (value := figure(figures, name)) > ceiling
+    ]
+
+
 def faults(figures: Mapping[str, Any]) -> list[str]:
     """A sentence for each figure that is worse than it may be; KeyError when one is missing."""
     found = [
@@ -56,11 +72,7 @@ def faults(figures: Mapping[str, Any]) -> list[str]:
         for name, floor in FLOORS.items()
         if (value := figure(figures, name)) < floor
     ]
-    found += [
-        f"{name} is {value}, more than {ceiling:g}"
-        for name, ceiling in CEILINGS.items()
-        if (value := figure(figures, name)) > ceiling
-    ]
+    found += above(figures, CEILINGS)
     found += [
         f"the relay delivers {ratio} times what {peer} does with as much CPU, less than {floor}"
         for peer, ratio in figures["vs_peers"].items()

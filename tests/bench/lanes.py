@@ -12,7 +12,7 @@ import platform
 import sys
 
 from relay.local.sandbox import Sandbox
-from tests.bench import burst, enqueue, latency
+from tests.bench import burst, latency, producers
 from tests.bench.rig import Rig
 from tests.support.postgres import Postgres
 
@@ -79,10 +79,10 @@ class Report:
             self.note(f"hot_entity_{delay_ms}ms_of_bound", share, least=0.3)
 
     def enqueue(self, rig: Rig, rows: int) -> None:
-        """Section (e), order."""
+        """Section (e)."""
         print("\nµs a row, each row committed by itself")
         print(f"  {'producers':>9} {'entities':10} {'commit':10}{'INSERT':>8}{'enqueue_ordered':>17}{'ratio':>7}")
-        for each in enqueue.strict_order(rig, rows):
+        for each in producers.strict_order(rig, rows):
             ratio = each.ordered_us / each.plain_us
             commit = "on disk" if each.durable else "not waited"
             print(f"  {each.producers:9} {each.entities:10} {commit:10}{each.plain_us:8.0f}{each.ordered_us:17.0f}"
@@ -91,17 +91,6 @@ class Report:
             bounded = each.producers == 1 or each.entities == "different"
             name = f"ordered_ratio_{each.producers}_{each.entities}{'_durable' if each.durable else ''}"
             self.note(name, ratio, most=5 if bounded else None)
-
-    def fan_out(self, rig: Rig, events: int) -> None:
-        """Section (e), fan-out."""
-        print("\nµs of an event, many in one statement")
-        print(f"  {'subscribers':>11}{'event':>9}{'job':>7}{'to direct':>11}")
-        direct, *routed = enqueue.fan_out(rig, events)
-        print(f"  {'direct':>11}{direct.us_per_event:9.0f}{direct.us_per_job:7.0f}")
-        for each in routed:
-            ratio = each.us_per_job / direct.us_per_job
-            print(f"  {each.subscribers:11}{each.us_per_event:9.0f}{each.us_per_job:7.0f}{ratio:11.2f}")
-            self.note(f"fan_out_{each.subscribers}_job_ratio", ratio, most=10)
 
 
 def main() -> int:
@@ -119,7 +108,6 @@ def main() -> int:
         report.hot(rig, 30 if quick else 100)
         report.entity(rig, 400 if quick else 2_000)
         report.enqueue(rig, 80 if quick else 400)
-        report.fan_out(rig, 200 if quick else 2_000)
     for fault in report.faults:
         print(f"lanes: {fault}", file=sys.stderr)
     if arguments.json:

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from relay.local.sandbox import Sandbox
-from tests.bench import insert, load, many, replicas, size, workers
+from tests.bench import load, many, producers, replicas, size, workers
 from tests.bench.compared import QUICK, compare
 from tests.bench.measure import Bench
-from tests.bench.rig import Rig, receiver
+from tests.bench.rig import receiver
 from tests.bench.sides import RELAY
 from tests.bench.stage import watched
 from tests.bench.steady import steady
@@ -78,12 +78,12 @@ def beside(sandbox: Sandbox, postgres: Postgres, bench: Bench, jobs: int, second
     report |= slow_receivers(sandbox, postgres, seconds)
     many.table(many.many(sandbox, postgres, seconds))
     memory(sandbox, postgres)
-    insert.table(insert.inserts(Rig(sandbox, postgres, "inserts"), postgres, 1.5, 3))
     return report
 
 
 def alone(jobs: int, seconds: float) -> None:
-    """What starts servers of its own, each on one core."""
+    """What starts servers of its own."""
+    producers.table(producers.notify())
     workers.table(workers.workers(seconds))
     on_one_core(jobs)
 

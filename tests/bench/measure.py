@@ -81,7 +81,11 @@ class Bench:
 
     def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
         """Delivers `jobs`, with a checkpoint between insert and delivery where asked: pages are logged whole then."""
-        stage = Stage(self._sandbox, self._postgres, side)
+        return self.deliver(Stage(self._sandbox, self._postgres, side), jobs, payload_bytes, checkpoint=checkpoint)
+
+    def deliver(self, stage: Stage, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
+        """Like `deliveries`, on a stage that the caller goes on using."""
+        side = stage.side
         with stage.connect() as connection:
             # A session reports its dead rows up to 10 s late. So they are counted while the side has no session, and
             # include those of the warm-up.
@@ -114,10 +118,15 @@ class Bench:
         return counts
 
 
-def _dead_rows(connection: psycopg.Connection) -> int:
-    """Waits until all other sessions have ended; returns the row versions that they have left behind."""
+def sessions_ended(connection: psycopg.Connection) -> None:
+    """Returns when the database has no other session."""
     while _row(connection, _CLIENTS) != (0,):
         time.sleep(0.02)
+
+
+def _dead_rows(connection: psycopg.Connection) -> int:
+    """Waits until all other sessions have ended; returns the row versions that they have left behind."""
+    sessions_ended(connection)
     return _row(connection, _DEAD)[0]
 
 

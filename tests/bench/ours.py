@@ -16,7 +16,10 @@ from pathlib import Path
 
 import psycopg
 
+from relay.config.sections import RetentionSection
+from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
+from relay.database.store.jobs import Store
 from tests.bench.peers.verbs import Job, Put, obey
 from tests.bench.rig import NAME
 
@@ -25,6 +28,8 @@ INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT 'bench', 'bench', j.entity_key, j.payload::json
   FROM unnest(%s::text[], %s::text[]) AS j (payload, entity_key)
 """
+#: The INSERT of the README, for a destination that subscribes to the topic `bench`.
+BY_TOPIC = b"INSERT INTO outbox.job (topic, payload, entity_key) VALUES ('bench', %s, %s)"
 
 
 @asynccontextmanager
@@ -33,18 +38,22 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
 
         async def put(jobs: Sequence[Job]) -> None:
-            payloads, keys = zip(*jobs, strict=True)
-            await connection.execute(_INSERT, (list(payloads), list(keys)))
+            if len(jobs) == 1:
+                await connection.execute(BY_TOPIC, jobs[0])
+            else:
+                payloads, keys = zip(*jobs, strict=True)
+                await connection.execute(_INSERT, (list(payloads), list(keys)))
 
         yield put
 
 
 async def run(dsn: str, url: str, slots: int) -> None:
     """Becomes the relay: what is measured is the process that a user starts."""
+    destination = {"url": url, "topics": ["bench"], "secrets": [{"env": "BENCH_SECRET"}], "max_in_flight": slots}
     settings = {
         "database": {"dsn": dsn},
         "log": {"level": "warning"},
-        "destinations": {NAME: {"url": url, "secrets": [{"env": "BENCH_SECRET"}], "max_in_flight": slots}},
+        "destinations": {NAME: destination},
         **json.loads(os.environ.get("BENCH_SETTINGS", "{}")),
     }
     config = Path(tempfile.mkdtemp(dir=os.environ["BENCH_HOME"])) / "relay.yaml"
@@ -55,5 +64,15 @@ async def run(dsn: str, url: str, slots: int) -> None:
     os.execv(sys.executable, [sys.executable, "-m", program, "-c", str(config), "run"])  # noqa: S606 - no shell is meant
 
 
+async def retain(dsn: str) -> None:
+    """Deletes the delivered jobs as a replica's retention does, without its pauses."""
+    batch = RetentionSection().batch
+    async with Database(dsn, name="retention", pool_size=1) as database:
+        store = Store(database, locked_by="retention", lease_s=60.0)
+        deleted = await store.retain_jobs(0.0, limit=batch)
+        while deleted.rows == batch:
+            deleted = await store.retain_jobs(0.0, limit=batch, after=deleted.up_to)
+
+
 if __name__ == "__main__":
-    asyncio.run(obey(prepare=migrate, producer=producer, run=run))
+    asyncio.run(obey(prepare=migrate, producer=producer, run=run, retain=retain))

@@ -20,12 +20,14 @@ from tests.support.postgres import Postgres
 
 ROOT = Path(__file__).parents[2]
 NAME = "bench"
+#: JSON of 500 bytes.
+PAYLOAD = json.dumps("x" * 498)
 ENVIRONMENT = {
     **os.environ,
     "BENCH_SECRET": "whsec_c2VjcmV0LWZvci10aGUtYmVuY2htYXJrLW9ubHk=",
     "PYTHONPATH": str(ROOT),
 }
-_REPLICAS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %'"
+_REPLICAS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %' AND datname = current_catalog"
 _LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 # A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
 _CLIENT = httpx.Client(trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
@@ -56,6 +58,7 @@ class Rig:
 
     def __init__(self, sandbox: Sandbox, postgres: Postgres, database: str = "lanes") -> None:
         self._sandbox = sandbox
+        self._database = database
         self.dsn = postgres.create_database(database)
         asyncio.run(migrate(self.dsn))
 
@@ -91,7 +94,7 @@ class Rig:
         **settings: object,
     ) -> Iterator[subprocess.Popen[bytes]]:
         """One replica with these destinations, signed, and these groups of settings."""
-        config = self._sandbox.path / "lanes.yaml"
+        config = self._sandbox.path / f"{self._database}.yaml"
         signed = {name: {"secrets": [{"env": "BENCH_SECRET"}], **own} for name, own in destinations.items()}
         config.write_text(
             json.dumps(

@@ -19,6 +19,7 @@ class Side:
 
     `claim` is an ILIKE pattern that matches only its claims in pg_stat_statements. `lanes` is the number of entity keys
     of its jobs: `each` for one per job, empty for unordered jobs. `keys` says whether the system has entity keys.
+    `kept` counts the rows that its deliveries leave for retention to delete, and is empty if they leave none.
     """
 
     name: str
@@ -28,6 +29,7 @@ class Side:
     claim: str = "%claims + %"
     lanes: str = ""
     keys: bool = True
+    kept: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
 
     @property
@@ -43,7 +45,7 @@ class Side:
         return [python, "-m", f"tests.bench.{self.file.removesuffix('.py').replace('/', '.')}"]
 
 
-RELAY = Side("relay, unordered", "ours.py")
+RELAY = Side("relay, unordered", "ours.py", kept="SELECT count(*) FROM outbox.job")
 ONE_A_LANE = replace(RELAY, name="relay, one job a lane", lanes="each")
 TWENTY_LANES = replace(RELAY, name="relay, 20 lanes", lanes="20")
 TEXTBOOK = Side("textbook, our table", "textbook.py", environment={"BENCH_TABLE": "ours"})
@@ -55,6 +57,7 @@ _PEERS = (
         "SELECT count(*) FROM pgqueuer",
         claim="%available AS (%skip locked%",
         keys=False,
+        kept="SELECT count(*) FROM pgqueuer_log",
     ),
     Side("faststream-outbox", "peers/faststream.py", "SELECT count(*) FROM outbox", claim="%skip locked%", keys=False),
     Side(
@@ -74,6 +77,7 @@ _PEERS = (
         "peers/pgboss.mjs",
         "SELECT count(*) FROM pgboss.job WHERE state < 'completed'",
         claim="%next AS (%skip locked%",
+        kept="SELECT count(*) FROM pgboss.job",
     ),
 )
 PEERS = tuple(peer for peer in _PEERS if runtimes.has_npm() or not peer.file.endswith(".mjs"))

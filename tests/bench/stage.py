@@ -79,9 +79,10 @@ class Stage:
         at_once = max(1, min(_JOBS_AT_ONCE, _BYTES_AT_ONCE // payload_bytes))
         with self.producer() as put:
             for start in range(0, jobs, at_once):
-                put([(payload, self._key(number)) for number in range(start, min(jobs, start + at_once))])
+                put([(payload, self.key(number)) for number in range(start, min(jobs, start + at_once))])
 
-    def _key(self, number: int) -> str | None:
+    def key(self, number: int) -> str | None:
+        """The entity key of the job with this number."""
         lanes = self.side.lanes
         return f"entity-{uuid.uuid4() if lanes == 'each' else number % int(lanes)}" if lanes else None
 
@@ -104,6 +105,10 @@ class Stage:
 
             yield put
         assert process.returncode == 0, f"the producer of {self.side.name} failed"
+
+    def retain(self) -> None:
+        """Deletes what the deliveries have left behind."""
+        subprocess.run([*self.side.program(), "retain", self.dsn], env=self.environment, cwd=ROOT, check=True)
 
     def connect(self) -> psycopg.Connection:
         """A connection in autocommit of a superuser that is not the side's own."""
@@ -157,6 +162,18 @@ def watched(sandbox: Sandbox, *, core: int | None = None, major: str = "embedded
                     os.sched_setaffinity(child, {core})  # those that come later inherit it
         yield postgres
         postgres.kill()  # its files are removed next, so there is nothing to write out
+
+
+@contextmanager
+def without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
+    """Autovacuum also visits the databases of earlier sides. One visit can cost as much as a whole measurement."""
+    connection.execute("ALTER SYSTEM SET autovacuum = off")
+    connection.execute("SELECT pg_reload_conf()")
+    try:
+        yield
+    finally:
+        connection.execute("ALTER SYSTEM RESET autovacuum")
+        connection.execute("SELECT pg_reload_conf()")
 
 
 def _children(pid: int) -> list[int]:

@@ -21,7 +21,7 @@ from tests.bench.peers.post import session
 from tests.bench.peers.verbs import Job, Put, obey
 
 _EMPTY_S = 0.1
-_TABLE = b"""
+TABLE = b"""
 CREATE SCHEMA textbook;
 CREATE TABLE textbook.job (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -85,7 +85,7 @@ async def prepare(dsn: str) -> None:
         await migrate(dsn)
         return
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-        await connection.execute(_TABLE)
+        await connection.execute(TABLE)
 
 
 @asynccontextmanager

@@ -2,15 +2,13 @@
 
 import asyncio
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import dataclass
-
-import psycopg
 
 from tests.bench.alone import alone
 from tests.bench.idle import PROBE
 from tests.bench.running import Running
+from tests.bench.stage import without_autovacuum
 
 RATE_PER_S = 5
 _WARM_UP_S = 1.0
@@ -33,7 +31,7 @@ class Trickle:
 
 async def trickle(side: Running, seconds: float) -> Trickle:
     """Commits jobs for `seconds`, after a warm-up of a second."""
-    with _without_autovacuum(side.connection):
+    with without_autovacuum(side.connection):
         await _drip(side, _WARM_UP_S)
         spending = side.spending()
         jobs = await _drip(side, seconds)
@@ -43,18 +41,6 @@ async def trickle(side: Running, seconds: float) -> Trickle:
         side.stage.side.system, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs,
         1000 * cost.inserting_s / jobs, cost.used.statements / jobs, cost.used.claims / jobs,
     )  # fmt: skip
-
-
-@contextmanager
-def _without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
-    """Autovacuum also visits the databases of earlier sides. One visit can cost as much as the whole trickle."""
-    connection.execute("ALTER SYSTEM SET autovacuum = off")
-    connection.execute("SELECT pg_reload_conf()")
-    try:
-        yield
-    finally:
-        connection.execute("ALTER SYSTEM RESET autovacuum")
-        connection.execute("SELECT pg_reload_conf()")
 
 
 async def _drip(side: Running, seconds: float) -> int:

@@ -31,8 +31,9 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
     outbox = OutboxBroker(source, outbox_table=TABLE)
 
     async def put(jobs: Sequence[Job]) -> None:
+        publish = outbox.publish if len(jobs) == 1 else outbox.publish_batch
         async with source.begin() as connection:
-            await outbox.publish_batch(*(payload.encode() for payload, _ in jobs), queue="bench", session=connection)
+            await publish(*(payload.encode() for payload, _ in jobs), queue="bench", session=connection)
 
     yield put
     await source.dispose()

@@ -14,7 +14,9 @@ await obey({
   async producer(dsn) {
     const utils = await makeWorkerUtils({ connectionString: dsn, logger });
     const spec = ([payload, key]) => ({ identifier: "deliver", payload: { payload }, queueName: key ?? undefined });
-    return [(jobs) => utils.addJobs(jobs.map(spec)), () => utils.release()];
+    const addOne = ({ identifier, payload, queueName }) => utils.addJob(identifier, payload, { queueName });
+    const put = (jobs) => (jobs.length === 1 ? addOne(spec(jobs[0])) : utils.addJobs(jobs.map(spec)));
+    return [put, () => utils.release()];
   },
 
   async run(dsn, url, slots) {

@@ -22,7 +22,9 @@ await obey({
   async producer(dsn) {
     const boss = await started({ connectionString: dsn, supervise: false, schedule: false });
     const insert = ([payload, key]) => ({ data: { payload }, singletonKey: key ?? undefined });
-    return [(jobs) => boss.insert(QUEUE, jobs.map(insert)), () => boss.stop()];
+    const send = ({ data, ...options }) => boss.send(QUEUE, data, options);
+    const put = (jobs) => (jobs.length === 1 ? send(insert(jobs[0])) : boss.insert(QUEUE, jobs.map(insert)));
+    return [put, () => boss.stop()];
   },
 
   async run(dsn, url, slots) {
@@ -32,5 +34,11 @@ await obey({
     const polling = ORDERED ? { pollingIntervalSeconds: 0.5, notifyPollingIntervalSeconds: 0.5 } : {};
     await boss.work(QUEUE, { localConcurrency: 4, batchSize: slots / 4, burstWhenBatchFull: true, ...polling }, deliver);
     return () => boss.stop();
+  },
+
+  async retain(dsn) {
+    const boss = await started({ connectionString: dsn, supervise: false, schedule: false });
+    await boss.deleteStoredJobs(QUEUE);
+    await boss.stop();
   },
 });

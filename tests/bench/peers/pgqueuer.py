@@ -44,5 +44,13 @@ async def run(dsn: str, url: str, slots: int) -> None:
         await working
 
 
+async def retain(dsn: str) -> None:
+    """A worker folds the log into statistics every 30 s. To delete the log is left to the user."""
+    async with asyncpg.create_pool(dsn, min_size=1, max_size=1) as pool:
+        queries = Queries(AsyncpgPoolDriver(pool))
+        await queries.aggregate_logs()
+        await queries.clear_queue_log("deliver")
+
+
 if __name__ == "__main__":
-    uvloop.run(obey(prepare=prepare, producer=producer, run=run))
+    uvloop.run(obey(prepare=prepare, producer=producer, run=run, retain=retain))

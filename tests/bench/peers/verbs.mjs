@@ -1,4 +1,4 @@
-// The commands of verbs.py for peers in JavaScript: prepare DSN | put DSN | run DSN URL SLOTS.
+// The commands of verbs.py for peers in JavaScript: prepare DSN | put DSN | run DSN URL SLOTS | retain DSN.
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
@@ -16,9 +16,10 @@ export async function post(url, key, body) {
 
 /**
  * Runs the command line's command. `prepare(dsn)` creates the schema, `producer(dsn)` returns `[put, close]`, and
- * `run(dsn, url, slots)` starts to deliver and returns what stops it, which SIGTERM does.
+ * `run(dsn, url, slots)` starts to deliver and returns what stops it, which SIGTERM does. `retain(dsn)` deletes
+ * what deliveries left behind.
  */
-export async function obey({ prepare, producer, run }) {
+export async function obey({ prepare, producer, run, retain }) {
   const [verb, dsn, url, slots] = process.argv.slice(2);
   if (verb === "prepare") {
     await prepare(dsn);
@@ -29,6 +30,8 @@ export async function obey({ prepare, producer, run }) {
       console.log(Number(process.hrtime.bigint()) / 1e9);
     }
     await close();
+  } else if (verb === "retain") {
+    await retain(dsn);
   } else {
     const stop = await run(dsn, url, Number(slots));
     process.once("SIGTERM", stop);
