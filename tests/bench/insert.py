@@ -31,7 +31,9 @@ from tests.support import majors, pooler
 from tests.support.postgres import Postgres
 
 TURNS = 15
-_ROWS_A_TURN = 20
+# Single rows have more turns than batches, because their costs vary more.
+_ROW_TURNS_A_TURN = 4
+_ROWS_A_TURN = 12
 _DESTINATIONS = 5_000
 _RELEASED = 32
 # A commit does not wait for the disk, which would cost both sides the same and hide their difference.
@@ -229,7 +231,7 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
             for insert in (_Session.multi_row, _Session.copy)
             for name, route in _ROUTES.items()
         }
-        found = by_turns(rows, turns), by_turns(batches, turns)
+        found = by_turns(rows, _ROW_TURNS_A_TURN * turns), by_turns(batches, turns)
         _check_routes(postgres)
         return found
 
