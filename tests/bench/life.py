@@ -137,7 +137,7 @@ def columns(found: Mapping[str, Life]) -> dict[str, Mapping[str, float]]:
 def main() -> None:
     """Prints the table of the sides that the command line names."""
     with chosen(__doc__, SIDES, jobs=10_000) as (sandbox, postgres, sides, jobs), receiver(0) as url:
-        table(lives(sandbox, postgres, url, int(jobs), 3, sides))
+        table(lives(sandbox, postgres, url, int(jobs), 1, sides))
 
 
 if __name__ == "__main__":
