@@ -6,7 +6,7 @@ ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_QUIET=1 PIP_ROOT_USER
 WORKDIR /build
 COPY requirements.txt requirements-dev.txt ./
 RUN python -m venv --without-pip /opt/relay \
- && pip --python /opt/relay install --require-hashes --only-binary :all: -r requirements.txt \
+ && pip --python /opt/relay install --no-compile --require-hashes --only-binary :all: -r requirements.txt \
  # The build backend and its dependencies, with their hashes.
  && sed -n '/^\(hatch-fancy-pypi-readme\|hatchling\|packaging\|pathspec\|pluggy\|tomlkit\|trove-classifiers\)==/,/[^\\]$/p' requirements-dev.txt > backend.txt \
  && pip install --require-hashes --only-binary :all: -r backend.txt
@@ -15,8 +15,9 @@ COPY schema schema
 COPY producers/python/outbox_producer producers/python/outbox_producer
 COPY relay relay
 RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
- && pip --python /opt/relay install --no-deps --no-index dist/*.whl \
- && /opt/relay/bin/python -m compileall -q /opt/relay
+ && pip --python /opt/relay install --no-compile --no-deps --no-index dist/*.whl \
+ # A layer may round the timestamps of files, which would invalidate bytecode that depends on them.
+ && /opt/relay/bin/python -m compileall -q -f --invalidation-mode unchecked-hash /opt/relay
 
 FROM python
 ARG VERSION=unknown
