@@ -77,14 +77,14 @@ class Store:
         self.buildah("run", container, "--", "sh", "-c", f"export PYTHONDONTWRITEBYTECODE=1 && {pip}")
         self.buildah("commit", "--quiet", "--rm", container, BASE)
 
-    def build(self, **arguments: str) -> None:
-        """Builds the Dockerfile with these build arguments."""
+    def build(self, tree: Path, **arguments: str) -> None:
+        """Builds the Dockerfile of `tree` with these build arguments."""
         given = [f"--build-arg={name}={value}" for name, value in arguments.items()]
         # A volume leaves no trace in the image; docker's own format is the one with health checks.
         volume = f"--volume={AUTHORITIES}:{AUTHORITIES}:ro"
         base = f"--from={BASE}"  # in place of the first FROM, which names a digest that is not here
         options = ("--quiet", "--pull-never", "--format=docker", base, volume, *given, f"--tag={IMAGE}")
-        self.buildah("bud", *options, str(ROOT))
+        self.buildah("bud", *options, str(tree))
 
     def close(self) -> None:
         """Removes every container and the folder."""

@@ -1,0 +1,93 @@
+"""Built images as files in .cache, so that `make image-test` and `make cluster` build each of them only once.
+
+The name of a file has a digest of everything that the image is built from, so an outdated image is never used.
+"""
+
+import hashlib
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from relay import __version__
+from tests.release.image import store as recipe
+from tests.release.image.store import BASE, IMAGE, ROOT, Store, missing
+from tests.support.pythons import pythons
+
+CACHE = ROOT / ".cache/images"
+#: The repository that docs/deploy/kubernetes.md pushes to.
+REPOSITORY = "images.example/outbox-relay"
+
+
+@contextmanager
+def empty_store() -> Iterator[Store]:
+    """A store in a temporary folder, which is removed afterwards."""
+    _require_tools()
+    store = Store(Path(tempfile.mkdtemp(prefix="outbox-relay-image-")))
+    try:
+        yield store
+    finally:
+        store.close()
+
+
+def build(store: Store, tree: Path = ROOT, tag: str = __version__) -> None:
+    """Builds the Dockerfile of `tree` in `store`, and keeps the image as a file."""
+    base = _file("base", [])
+    if base.exists():
+        store.buildah("pull", "--quiet", f"docker-archive:{base}")
+    else:
+        store.build_base(_self_contained_python())
+        _keep(store, BASE, BASE, base)
+    file = file_of(tree, tag)
+    store.build(tree, VERSION=__version__, REVISION="0123abc", CREATED="2026-01-01T00:00:00Z")
+    _keep(store, IMAGE, f"{REPOSITORY}:{tag}", file)
+
+
+def file_of(tree: Path, tag: str) -> Path:
+    """Where `build` keeps the image of `tree` as it is now. The image's name is REPOSITORY:`tag`."""
+    return _file(tag, _context(tree))
+
+
+def _require_tools() -> None:
+    with tempfile.TemporaryDirectory(prefix="outbox-relay-image-") as folder:
+        lacking = missing(Path(folder))
+    assert not lacking, f"the image cannot be built here: {'; '.join(lacking)}"
+
+
+def _self_contained_python() -> Path:
+    # Debian's is spread over /usr.
+    prefixes = [Path(each.partition(" in ")[2]) for each in sorted(pythons(), reverse=True)]
+    self_contained = [prefix for prefix in prefixes if prefix != Path("/usr")]
+    assert self_contained, "install a Python >= 3.11 outside /usr: the image's is copied from it"
+    return self_contained[0]
+
+
+def _context(tree: Path) -> list[Path]:
+    """The Dockerfile, and the files that .dockerignore lets into a build."""
+    allowed = [tree / line[1:] for line in (tree / ".dockerignore").read_text().splitlines() if line.startswith("!")]
+    found = [path for top in allowed for path in (top, *top.rglob("*"))]
+    return [tree / "Dockerfile", *sorted(path for path in found if path.is_file() and "__pycache__" not in path.parts)]
+
+
+def _file(name: str, sources: Iterable[Path]) -> Path:
+    digest = hashlib.sha256()
+    for path in (Path(recipe.__file__), *sources):
+        digest.update(b"\0".join((bytes(path), path.read_bytes(), b"")))
+    return CACHE / name / f"{digest.hexdigest()[:16]}.tar"
+
+
+def _keep(store: Store, image: str, name: str, file: Path) -> None:
+    """Writes `image` to `file` as `name`, in place of its earlier builds."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    for earlier in file.parent.iterdir():
+        earlier.unlink()
+    partial = file.with_suffix(".partial")
+    store.buildah("push", "--quiet", image, f"docker-archive:{partial}:{name}")
+    partial.rename(file)
+
+
+if __name__ == "__main__":
+    # FOLDER TREE TAG. The caller removes the folder.
+    _require_tools()
+    build(Store(Path(sys.argv[1])), Path(sys.argv[2]), sys.argv[3])
