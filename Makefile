@@ -93,6 +93,7 @@ bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK
 nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) model matrix versions package-test sample pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
+	$(MAKE) cluster
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) histories COUNT=2000
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
@@ -123,6 +124,12 @@ image-test: $(READY) ## build and run the image, and docker-compose.yml, without
 
 chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37
 	@$(BIN)/pytest -q tests/release/chart
+
+# Only a KUBECONFIG on make's command line counts: one in the environment may be a cluster that somebody works with.
+cluster: NAMED = $(if $(filter command line,$(origin KUBECONFIG)),--kubeconfig '$(KUBECONFIG)')
+cluster: $(READY) ## follow docs/deploy/kubernetes.md under load on a throw-away Kubernetes, as root (micromamba; Debian: see .ci/run); QUICK=1 JSON=1 KUBECONFIG=
+	@PYTHONPATH=receivers/python exec $(BIN)/python -m tests.release.cluster $(if $(QUICK),--quick) $(if $(JSON),--json) \
+		$(NAMED) $(if $(LOAD),--load '$(LOAD)')
 
 upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
 	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py

@@ -53,6 +53,18 @@ jobs:
         with: {python-version: "3.13"}
       - run: make demo SECONDS=10 JSON=1
 
+  # The gate's throw-away cluster needs cgroup v1, and these runners have v2. They come with kind, kubectl and Helm.
+  cluster:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: {persist-credentials: false, fetch-depth: 0} # the test begins with the image of the last release
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with: {python-version: "3.13"}
+      - run: kind create cluster --name relay --kubeconfig "$RUNNER_TEMP/kubeconfig" --wait 5m
+      - run: make cluster KUBECONFIG="$RUNNER_TEMP/kubeconfig" JSON=1
+
   gate:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

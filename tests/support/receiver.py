@@ -55,17 +55,18 @@ def status(number: int, **headers: str) -> Answer:
 
 @dataclass
 class Receiver:
-    """An HTTP server on 127.0.0.1 as an async context manager. `answer` may be replaced at any time."""
+    """An HTTP server on `host` as an async context manager. `answer` may be replaced at any time."""
 
     answer: Answer = accept
     port: int = 0
+    host: str = "127.0.0.1"
     arrivals: list[Arrival] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
     _runner: web.AppRunner | None = field(default=None, repr=False)
 
     def url(self, path: str = "/hook") -> str:
         """The address of `path` on this receiver."""
-        return f"http://127.0.0.1:{self.port}{path}"
+        return f"http://{self.host}:{self.port}{path}"
 
     async def wait_for(self, number: int) -> list[Arrival]:
         """Waits (30 s at most) until `number` requests have been answered, and returns the answered ones."""
@@ -109,7 +110,7 @@ class Receiver:
         application.router.add_route("*", "/{path:.*}", self._handle)
         self._runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, "127.0.0.1", self.port)
+        site = web.TCPSite(self._runner, self.host, self.port)
         await site.start()
         self.port = self._runner.addresses[0][1]
         return self

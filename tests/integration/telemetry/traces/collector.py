@@ -49,11 +49,12 @@ class Span:
 
 @dataclass
 class Collector:
-    """An HTTP server on 127.0.0.1, as an async context manager. While `hangs` is set, it does not respond."""
+    """An HTTP server on `host`, as an async context manager. While `hangs` is set, it does not respond."""
 
     hangs: bool = False
     status: int = 200
     port: int = 0
+    host: str = "127.0.0.1"
     spans: list[Span] = field(default_factory=list)
     headers: list[Mapping[str, str]] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
@@ -62,7 +63,7 @@ class Collector:
     @property
     def endpoint(self) -> str:
         """The value for OTEL_EXPORTER_OTLP_ENDPOINT."""
-        return f"http://127.0.0.1:{self.port}"
+        return f"http://{self.host}:{self.port}"
 
     def named(self, name: str) -> list[Span]:
         """Returns the spans with this name in the order of their start."""
@@ -95,7 +96,7 @@ class Collector:
         application.router.add_post("/v1/traces", self._take)
         self._runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, "127.0.0.1", self.port)
+        site = web.TCPSite(self._runner, self.host, self.port)
         await site.start()
         self.port = self._runner.addresses[0][1]
         return self

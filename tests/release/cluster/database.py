@@ -1,0 +1,42 @@
+"""The applications' PostgreSQL, outside the cluster."""
+
+import socket
+from typing import Any
+
+import psycopg
+from psycopg.conninfo import make_conninfo
+
+from relay.local.sandbox import Sandbox
+from tests.release.cluster.page import PAGE
+from tests.support.pages import snippet
+from tests.support.postgres import Postgres
+
+# The superuser has no password, so it cannot connect through the network.
+ACCESS = "local all all trust\nhost all all all scram-sha-256\n"
+
+
+class Database:
+    """A server that ends with `sandbox`, with the database `app` and the page's roles. Pods reach it at `address`."""
+
+    def __init__(self, sandbox: Sandbox, address: str) -> None:
+        access = sandbox.path / "pg_hba.conf"
+        access.write_text(ACCESS)
+        access.chmod(0o644)
+        self._server = Postgres(sandbox, options={"fsync": "off", "listen_addresses": address, "hba_file": str(access)})
+        with socket.create_server((address, 0)) as probe:
+            self._server.port = probe.getsockname()[1]
+        self._server.start()
+        self.host, self.port = address, self._server.port
+        self.execute("CREATE DATABASE app", "postgres")
+        self.execute("CREATE ROLE shop LOGIN")
+        self.execute(snippet(PAGE, "sql install"))
+
+    def dsn(self, database: str = "app", user: str = "postgres") -> str:
+        """The connection string for the test itself, through the Unix socket."""
+        return make_conninfo(self._server.dsn(database), user=user, port=self.port)
+
+    def execute(self, statement: str, database: str = "app") -> list[Any]:
+        """Runs SQL as the superuser, and returns the first column of its rows."""
+        with psycopg.connect(self.dsn(database), autocommit=True) as connection:
+            cursor = connection.execute(statement.encode())
+            return [row[0] for row in cursor] if cursor.description else []

@@ -1,0 +1,79 @@
+"""Images, as files for a cluster to load."""
+
+import hashlib
+import io
+import json
+import os
+import platform
+import shutil
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+from relay import __version__
+from relay.local.sandbox import Sandbox, is_root
+from tests.release.cluster import page
+from tests.release.cluster.cluster import UnavailableError
+from tests.release.image.archive import REPOSITORY, file_of
+from tests.support.pages import ROOT
+
+#: As in node/containerd.toml.
+PAUSE = "localhost/pause:1"
+
+
+def with_docker(folder: Path, tree: Path, tag: str) -> Path:
+    """Builds `tree` with the page's command, on the real base image. Whoever runs kind or k3d has Docker."""
+    name, file = f"{REPOSITORY}:{tag}", folder / f"{tag}.tar"
+    build = page.command("docker build").replace(f"{REPOSITORY}:{__version__}", name)
+    subprocess.run(["bash", "-c", build], cwd=tree, check=True)
+    try:
+        subprocess.run(["docker", "save", "--output", str(file), name], check=True)
+    finally:
+        subprocess.run(["docker", "rmi", name], stdout=subprocess.DEVNULL, check=False)
+    return file
+
+
+def with_buildah(tree: Path, tag: str) -> Path:
+    """Builds `tree` as `make image-test` does, unless that image is in .cache."""
+    file = file_of(tree, tag)
+    if file.exists():
+        return file
+    if not is_root():
+        raise UnavailableError("to build the image without Docker needs root")
+    with Sandbox() as sandbox:
+        # In these namespaces, an interrupted build leaves neither a process nor a mount.
+        isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        argv = [*isolated, sys.executable, "-m", "tests.release.image.archive", str(sandbox.path), str(tree), tag]
+        log, variables = sandbox.path / "log", {"TMPDIR": str(sandbox.path), "PYTHONPATH": str(ROOT)}
+        build = sandbox.start(argv, log=log, env=os.environ | variables)
+        code = build.wait()
+        sandbox.forget(build)
+        assert code == 0, f"the image of {tree} was not built:\n{log.read_text()}"
+    return file
+
+
+def pause(folder: Path) -> Path:
+    """Writes the image of the process that holds a pod's namespaces. Debian's catatonit needs no library."""
+    layer = _tar({"catatonit": Path(str(shutil.which("catatonit"))).read_bytes()})
+    configuration = {
+        "os": "linux",
+        "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
+        "config": {"Entrypoint": ["/catatonit", "-P"]},
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+    }
+    manifest = [{"Config": "config.json", "RepoTags": [PAUSE], "Layers": ["layer.tar"]}]
+    described = {"config.json": json.dumps(configuration).encode(), "manifest.json": json.dumps(manifest).encode()}
+    file = folder / "pause.tar"
+    file.write_bytes(_tar(described | {"layer.tar": layer}))
+    return file
+
+
+def _tar(files: dict[str, bytes]) -> bytes:
+    written = io.BytesIO()
+    with tarfile.open(fileobj=written, mode="w") as tar:
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size, member.mode = len(content), 0o755
+            tar.addfile(member, io.BytesIO(content))
+    return written.getvalue()

@@ -1,0 +1,136 @@
+"""The examples of docs/deploy/chart-examples.md and several-databases.md that need nothing else in the cluster."""
+
+import contextlib
+import copy
+import re
+import secrets
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+
+from relay import __version__
+from tests.integration.telemetry.traces.collector import Collector
+from tests.release.cluster import page
+from tests.release.cluster.installation import Installation
+from tests.release.cluster.terminal import until
+from tests.release.image.archive import REPOSITORY
+from tests.support.pages import snippet
+
+#: Stands in for the images of the examples' init containers, which cannot be pulled here.
+IMAGE = f"{REPOSITORY}:{__version__}"
+PROXY = """
+import asyncio, os, signal, sys
+async def copy(reader, writer):
+    while data := await reader.read(65536):
+        writer.write(data)
+    writer.close()
+async def forward(reader, writer):
+    answers, requests = await asyncio.open_connection(*sys.argv[1:3])
+    await asyncio.gather(copy(reader, requests), copy(answers, writer), return_exceptions=True)
+async def main():
+    await (await asyncio.start_server(forward, "127.0.0.1", 5432)).serve_forever()
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+asyncio.run(main())
+"""
+TRACED = (
+    "INSERT INTO outbox.job (topic, payload, traceparent) VALUES ('order.paid', '{{}}', '00-{}-00f067aa0ba902b7-01')"
+)
+
+
+async def dashboard_metrics_and_trace(it: Installation) -> None:
+    token, trace = secrets.token_hex(24), secrets.token_hex(16)
+    await it.kubectl(f"create secret generic relay-admin --from-literal=token={token}")
+    async with Collector(host=it.receiver.host) as collector:
+        [endpoint] = page.values("values monitoring")["extraEnv"]
+        # Without a producer's trace, no job is sampled.
+        sampler = {"name": "OTEL_TRACES_SAMPLER", "value": "parentbased_always_off"}
+        variables = [endpoint | {"value": collector.endpoint}, sampler]
+        async with _upgraded(it, {"config": page.values("values admin")["config"], "extraEnv": variables}):
+            await it.query(TRACED.format(trace))
+            await until("the collector has a span of the job", lambda: collector.named("deliver billing"))
+            assert [link.trace_id for span in collector.named("deliver billing") for link in span.links] == [trace]
+
+    # The API server finds a pod among the Service's endpoints.
+    metrics = await it.kubectl(f"get --raw /api/v1/namespaces/{it.terminal.namespace}/services/relay:web/proxy/metrics")
+    assert re.search(r'^relay_\w+\{.*destination="billing"', metrics, re.MULTILINE), metrics
+
+    command = page.command("port-forward", page.EXAMPLES).replace(" 8080", " :8080")  # any free local port
+    async with it.terminal.started(command) as forward:
+        assert forward.stdout is not None
+        said = (await forward.stdout.readline()).decode()
+        address = re.search(r"127\.0\.0\.1:\d+", said)
+        assert address, said
+        async with httpx.AsyncClient(base_url=f"http://{address[0]}", trust_env=False, timeout=60) as browser:
+            form = await browser.get("/admin/", follow_redirects=True)
+            hidden = dict(re.findall(r'type="hidden" name="(\w+)" value="(.*?)"', form.text))
+            browser.headers["Origin"] = f"http://{address[0]}"
+            overview = await browser.post("/admin/login", data=hidden | {"token": token}, follow_redirects=True)
+    assert (overview.status_code, overview.url.path) == (200, "/admin/"), overview.text
+    assert "billing" in overview.text
+
+
+async def sidecar(it: Installation) -> None:
+    """The replicas and the Jobs reach the database through the proxy in their pod."""
+    [proxy] = page.values("values sidecar")["initContainers"]
+    proxy |= {"image": IMAGE, "command": ["python", "-c", PROXY], "args": [it.database.host, str(it.database.port)]}
+    listens = ["python", "-c", "import socket; socket.create_connection(('127.0.0.1', 5432))"]
+    proxy["startupProbe"] = {
+        "exec": {"command": listens},
+        "periodSeconds": 1,
+        "timeoutSeconds": 60,
+        "failureThreshold": 60,
+    }
+    await it.kubectl("create secret generic relay-proxy --from-literal=dsn=postgresql://relay:two@127.0.0.1/app")
+    async with _upgraded(it, {"database": {"existingSecret": "relay-proxy"}, "initContainers": [proxy]}):
+        await it.type("helm test")
+
+
+async def token(it: Installation) -> None:
+    """The example's script runs with a function in place of the cloud's command."""
+    example = page.values("values token")
+    [renewer] = example["initContainers"]
+    renewer |= {"image": IMAGE, "args": ["aws() { echo two; }\n" + renewer["args"][0]]}
+    example["config"]["database"]["dsn"] = f"host={it.database.host} port={it.database.port} dbname=app user=relay"
+    await it.kubectl("create configmap rds --from-literal=ca.pem=unused")
+    # The owner's Secret has a password of its own, which the token would replace.
+    await it.query("GRANT outbox_owner TO relay")
+    async with _upgraded(it, example | {"database": {}, "migrate": {}}):
+        await it.type("helm test")
+    await it.query("REVOKE outbox_owner FROM relay")
+
+
+async def two_databases(it: Installation) -> None:
+    """Two more releases share the namespace and the receiver, and each delivers the jobs of its own database."""
+    it.write("destinations.yaml", {key: it.values[key] for key in ("image", "destinations")} | {"replicaCount": 1})
+    traffic = {}
+    for name in ("north", "south"):
+        await it.query(f"CREATE DATABASE {name} OWNER outbox_owner")
+        dsn = f"postgresql://outbox_owner:one@{it.database.host}:{it.database.port}/{name}"
+        await it.kubectl(f"create secret generic database-{name} --from-literal=dsn={dsn}")
+        (it.terminal.folder / f"{name}.yaml").write_text(snippet(page.SEVERAL, "north").replace("north", name))
+        await it.terminal.run(page.command(f"relay-{name}", page.SEVERAL))
+        await it.rolled_out(f"relay-{name}")
+        traffic[name] = it.traffic_of(name)
+
+    async with traffic["south"].flowing():
+        async with traffic["north"].flowing():
+            await traffic["north"].caught_up()
+            await traffic["south"].caught_up()
+        await it.terminal.run("helm uninstall relay-north --namespace outbox --wait")
+        await traffic["south"].caught_up()
+    await it.terminal.run("helm uninstall relay-south --namespace outbox --wait")
+    for name, each in traffic.items():
+        assert {arrival.headers["X-Database"] for arrival in each.arrivals()} == {name}
+        assert each.duplicates() == 0
+
+
+@contextlib.asynccontextmanager
+async def _upgraded(it: Installation, values: dict[str, Any]) -> AsyncIterator[None]:
+    """Upgrades with these values on top. The next upgrade after the context is without them."""
+    before = copy.deepcopy(it.values)
+    it.values |= values
+    await it.upgrade()
+    await it.traffic.caught_up()
+    yield
+    it.values = before

@@ -1,0 +1,105 @@
+"""Install, test, upgrade and roll back."""
+
+import re
+
+from tests.release.cluster.installation import UPGRADE, Installation
+from tests.release.cluster.terminal import until
+from tests.release.upgrade.checkout import RELEASES, installed
+from tests.support.pages import ROOT
+
+SECRETS = ("relay-owner", "relay-database", "relay-billing")
+CHECK = "-- relay check"
+SCHEMA = "SELECT max(version) FROM outbox.migration"
+WAITING = "SELECT idempotency_key FROM outbox.job WHERE destination = 'audit' AND status IN ('pending', 'blocked')"
+
+
+async def install(it: Installation) -> None:
+    """The namespace enforces Pod Security "restricted", as it does in every later step."""
+    privileged = await it.terminal.refused("kubectl --namespace outbox run root --image=none --dry-run=server")
+    assert 'violates PodSecurity "restricted' in privileged, privileged
+    for name in SECRETS:
+        await it.type(f"create secret generic {name}")
+    await it.type(UPGRADE)
+    await it.rolled_out()
+    assert "billing" in await it.type("-- relay status")
+    it.say("installed")
+
+
+async def install_released(it: Installation, commit: str) -> None:
+    it.use_chart_of(installed(commit))
+    it.values["image"]["tag"] = commit
+    await install(it)
+    assert await it.query(SCHEMA) == [RELEASES[commit]]
+
+
+async def upgrade_from_release(it: Installation) -> None:
+    """The schema is migrated under the release's replicas, and they can return to it afterwards."""
+    newest = max(int(file.name[:4]) for file in (ROOT / "schema/migrations").glob("*.sql"))
+    commit = it.values["image"].pop("tag")
+    it.use_chart_of(ROOT)
+    it.values["destinations"]["archive"] = it.destination("archive")
+    await it.upgrade()
+    assert await it.query(SCHEMA) == [newest]
+    await it.traffic.caught_up()
+
+    await it.type("helm rollback")
+    await it.rolled_out()
+    assert {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in await it.pods()} == {commit}
+    await it.traffic.caught_up()
+    # The release's chart has no hook that warns of the added destination, so the page has the operator check.
+    assert "registered, not configured: archive" in await it.type(CHECK)
+    await it.terminal.run(it.documented("--retire audit").replace("audit", "archive"))
+    assert await it.registered() == {"billing"}
+    del it.values["destinations"]["archive"]
+    await it.upgrade()
+
+
+async def helm_test(it: Installation) -> None:
+    """Both tests pass and print their logs."""
+    before = _pings(it)
+    output = await it.type("helm test")
+    assert "notifications arrive" in output, output
+    assert "was delivered to billing" in output, output
+    assert _pings(it) == before + 1
+
+
+async def change_destination(it: Installation) -> None:
+    it.values["destinations"]["billing"]["url"] += "?version=2"
+    await it.upgrade()
+    await it.traffic.caught_up()
+    assert it.traffic.arrivals("billing")[-1].target == "/billing?version=2"
+
+
+async def add_destination(it: Installation) -> None:
+    before = await it.pod_names()
+    it.values["destinations"]["audit"] = it.destination("audit")
+    output = await it.upgrade()
+    # If the rollout fails, this is what the operator has.
+    assert "`relay sync --retire audit`" in output, output
+    assert "every registered destination is served" in output, output
+    assert not before & await it.pod_names()
+    await until("the new destination gets jobs", lambda: it.traffic.answered("audit"))
+
+
+async def roll_back(it: Installation) -> None:
+    """The destination of the last upgrade stays registered. Helm says so with the command, and its jobs are kept."""
+    del it.values["destinations"]["audit"]
+    output = await it.type("helm rollback")
+    advice = re.search(r"WARNING: audit is registered.*(kubectl .* --retire audit)", output)
+    assert advice, output
+    await it.rolled_out()
+    await it.traffic.caught_up()
+    assert "relay sync --retire audit" in await it.terminal.refused(it.documented(CHECK))
+
+    await it.terminal.run(advice[1])
+    assert await it.registered() == {"billing"}
+    await it.type(CHECK)
+    # The destination got every job from its first to its last, and each is either delivered or still waiting.
+    waiting = await it.query(WAITING)
+    assert waiting
+    numbers = {int(key.rpartition("-")[2]) for key in (*waiting, *it.traffic.answered("audit"))}
+    assert numbers == set(range(min(numbers), max(numbers) + 1))
+
+
+def _pings(it: Installation) -> int:
+    return sum(each.headers["Relay-Topic"] == "relay.ping" for each in it.receiver.arrivals)

@@ -1,0 +1,115 @@
+"""What happens to pods between two upgrades."""
+
+import asyncio
+import base64
+import json
+import re
+import secrets
+import shlex
+
+from aiohttp import web
+
+import outbox_receiver
+from tests.release.cluster.installation import REPLICAS, UPGRADE, Installation
+from tests.release.cluster.terminal import until
+from tests.release.cluster.traffic import ENTITIES, answer_slowly
+from tests.support.receiver import Arrival
+
+IMPORTED = "python -v -c 'import relay.cli.main, relay.runtime.run' 2>&1 | grep '^# code object from'"
+
+
+async def find_bytecode(it: Installation) -> None:
+    """The bytecode is still valid after the image has been written to a file and unpacked on a node."""
+    files = (await it.kubectl(f"exec deploy/relay -- {IMPORTED}")).splitlines()
+    compiled = [file for file in files if not file.endswith(".pyc'")]
+    assert not compiled, f"a pod compiles {len(compiled)} modules at every start: {compiled[:3]}"
+
+
+async def rotate_secret(it: Installation) -> None:
+    """The same pods sign with the old secret, and then with the new one."""
+    before, first = await it.pod_names(), len(it.traffic.arrivals("billing"))
+    old, new = await it.signing_secret(), f"whsec_{base64.b64encode(secrets.token_bytes(32)).decode()}"
+    assert _signed(it.traffic.arrivals("billing")[-1], old)
+    await it.kubectl(f"patch secret relay-billing --patch {shlex.quote(json.dumps({'stringData': {'secret': new}}))}")
+    checked = first
+
+    def only_the_new_secret_signs() -> bool:
+        nonlocal checked
+        arrivals = it.traffic.arrivals("billing")
+        assert all(_signed(each, old) or _signed(each, new) for each in arrivals[checked:])
+        checked = len(arrivals)
+        return all(_signed(each, new) for each in arrivals[-10 * ENTITIES :])
+
+    await until("jobs are signed with the new secret", only_the_new_secret_signs)
+    assert await it.pod_names() == before
+
+
+async def restart(it: Installation) -> None:
+    before = await it.pod_names()
+    await it.type("rollout restart deploy/relay")
+    await it.rolled_out()
+    assert not before & await it.pod_names()
+
+
+async def scale(it: Installation) -> None:
+    """An upgrade and a rollback work after `kubectl scale`, and `replicaCount` still sets the number."""
+    await it.type("scale deploy/relay")
+    await it.rolled_out()
+    await it.traffic.caught_up()
+    await it.upgrade()
+    # Helm 4 applies server-side, where the number now belongs to kubectl.
+    assert len(await it.pods()) == (2 if it.major == "3" else 3)
+
+    it.values["replicaCount"] = 1
+    if it.major != "3":
+        refusal = await it.terminal.refused(it.documented(UPGRADE))
+        advice = re.search(r"Nothing was changed. Run `(kubectl .*?)`", refusal)
+        assert advice, refusal
+        await it.terminal.run(advice[1])
+    await it.upgrade()
+    assert len(await it.pods()) == 1
+
+    del it.values["replicaCount"]
+    await it.type("helm rollback" if it.major == "3" else "--force-conflicts")
+    await it.upgrade()
+    assert len(await it.pods()) == 2
+
+
+async def evict(it: Installation) -> None:
+    """As in a node drain: the PodDisruptionBudget lets one pod go, and the next only when it is replaced."""
+
+    async def allowed() -> bool:
+        return bool((await it.terminal.get("poddisruptionbudget/relay"))["status"]["disruptionsAllowed"] == 1)
+
+    before = await it.pod_names()
+    for name in before:
+        await until("the budget allows an eviction", allowed)
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+        address = f"/api/v1/namespaces/{it.terminal.namespace}/pods/{name}/eviction"
+        await it.kubectl(f"create --raw {address} --filename - <<<{shlex.quote(eviction)}")
+        await it.rolled_out()
+    assert not before & await it.pod_names()
+
+
+async def delete_by_force(it: Installation) -> None:
+    """Every pod is killed with requests in flight, which are repeated when their leases have expired."""
+    held: set[str] = set()
+
+    async def never(arrival: Arrival) -> web.StreamResponse:
+        held.add(arrival.key)
+        return await asyncio.Future()
+
+    it.receiver.answer = never
+    await until("a request is in flight", lambda: held)
+    await it.kubectl(f"delete pods --selector {REPLICAS.format('relay')} --force --grace-period=0")
+    it.receiver.answer = answer_slowly
+    await it.rolled_out()
+    await until("the requests in flight are repeated", lambda: held <= it.traffic.answered("billing"))
+
+
+def _signed(arrival: Arrival, secret: str) -> bool:
+    try:
+        outbox_receiver.verify(arrival.headers, arrival.body, [secret])
+    except outbox_receiver.SignatureError:
+        return False
+    return True

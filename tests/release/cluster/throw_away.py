@@ -1,0 +1,105 @@
+"""A cluster of one node in namespaces and cgroups of its own, which ends with the process that started it.
+
+The scripts in node/ run one inside the other: cgroups.sh, mounts.sh, kubernetes.sh. Run as a program, this module
+only says whether the machine allows that.
+"""
+
+import ctypes
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from relay.local.sandbox import Sandbox, is_root, last_lines
+from tests.release.cluster import images, programs
+from tests.release.cluster.cluster import UNAVAILABLE, Cluster, UnavailableError
+
+NODE = Path(__file__).resolve().with_name("node")
+ADDRESS = "10.244.0.1"
+START_TIMEOUT_S = 300
+_NETWORK = 0x4000_0000  # CLONE_NEWNET of <sched.h>
+
+
+def require_machine() -> None:
+    """Raises UnavailableError unless the namespaces, cgroups and mounts of a cluster can be made here."""
+    if not is_root():
+        raise UnavailableError("a throw-away cluster needs root")
+    programs.require()
+    with Sandbox() as sandbox:
+        log = sandbox.path / "log"
+        child = sandbox.start([*_isolation(sandbox, sandbox.path), "ls", str(NODE)], log=log, end=signal.SIGTERM)
+        code = child.wait()
+        sandbox.forget(child)
+        if code:
+            raise UnavailableError(f"a throw-away cluster cannot be isolated here: {last_lines(log)}")
+
+
+@contextmanager
+def started() -> Iterator[Cluster]:
+    """A cluster that can run pods.
+
+    This process joins the cluster's network for good, and so does every child or thread that it starts later.
+    """
+    with Sandbox() as sandbox:
+        yield _start(sandbox)
+    left = [str(cgroup) for cgroup in _own_cgroups() if (cgroup / sandbox.path.name).exists()]
+    assert not left, f"the cluster has left the cgroup {sandbox.path.name} in {left}"
+
+
+def _start(sandbox: Sandbox) -> Cluster:
+    kubernetes = programs.from_conda_forge(*programs.KUBERNETES)
+    helms = {major: programs.from_conda_forge(helm) for major, helm in programs.HELMS.items()}
+    folder = sandbox.path / "node"
+    folder.mkdir(mode=0o700)
+    argv = [*_isolation(sandbox, folder), str(NODE / "kubernetes.sh")]
+    environment = {"PATH": f"{kubernetes}{os.pathsep}{os.environ['PATH']}"}
+    node = sandbox.start(argv, log=folder / "node.log", env=environment, end=signal.SIGTERM)
+
+    ctr = ["ctr", "--address", str(folder / "containerd.sock"), "--namespace", "k8s.io", "images", "import"]
+    cluster = Cluster(folder / "admin.conf", kubernetes / "kubectl", helms, ADDRESS, ctr)
+    _wait(node, folder, (folder / "kubelet.log").exists)
+    _join_network(node)
+    kubectl = [str(cluster.kubectl), f"--kubeconfig={cluster.kubeconfig}", f"--cache-dir={folder / 'kubectl'}"]
+    for condition in ("wait --for=condition=Ready node/node --timeout=5s", "get serviceaccount/default"):
+        asking = [*kubectl, *condition.split()]
+        _wait(node, folder, lambda argv=asking: subprocess.run(argv, capture_output=True, check=False).returncode == 0)
+    cluster.load(images.pause(folder))
+    return cluster
+
+
+def _own_cgroups() -> list[Path]:
+    lines = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
+    return [Path(f"/sys/fs/cgroup/{controllers}{path}") for _, controllers, path in lines]
+
+
+def _isolation(sandbox: Sandbox, folder: Path) -> list[str]:
+    return [str(NODE / "cgroups.sh"), sandbox.path.name, str(NODE / "mounts.sh"), str(folder)]
+
+
+def _wait(node: subprocess.Popen[bytes], folder: Path, condition: Callable[[], bool]) -> None:
+    give_up = time.monotonic() + START_TIMEOUT_S
+    while not condition():
+        if node.poll() is not None or time.monotonic() > give_up:
+            logs = "\n".join(f"{log.name}: {last_lines(log)}" for log in sorted(folder.glob("*.log")))
+            raise AssertionError(f"the cluster did not start:\n{logs}")
+        time.sleep(0.5)
+
+
+def _join_network(node: subprocess.Popen[bytes]) -> None:
+    """Does what `nsenter --net` does. The only child of cgroups.sh is unshare, which is in the new network."""
+    [unshare] = subprocess.run(["pgrep", "--parent", str(node.pid)], capture_output=True, check=True).stdout.split()
+    with Path(f"/proc/{int(unshare)}/ns/net").open() as network:
+        if ctypes.CDLL(None, use_errno=True).setns(network.fileno(), _NETWORK) != 0:
+            raise OSError(ctypes.get_errno(), "cannot join the network of the cluster")
+
+
+if __name__ == "__main__":
+    try:
+        require_machine()
+    except UnavailableError as error:
+        print(error, file=sys.stderr)
+        sys.exit(UNAVAILABLE)
