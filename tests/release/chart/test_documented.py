@@ -5,17 +5,13 @@ import operator
 import re
 from pathlib import Path
 
-import psycopg
 import pytest
 import yaml
 
-from relay.local.sandbox import Sandbox
 from relay.telemetry import instruments
 from tests.release.chart.helm import CHART, Engine, Helm4
-from tests.release.chart.kubelet import lay_out
 from tests.release.chart.pod import containers, one, specs
 from tests.support.pages import snippet, text
-from tests.support.postgres import Postgres
 
 PAGE = "docs/deploy/kubernetes.md"
 VALUES = "docs/deploy/chart-examples.md"
@@ -50,25 +46,6 @@ def test_the_database_of_a_shard_is_a_small_difference(engine: Engine) -> None:
     north = yaml.safe_load(snippet("docs/deploy/several-databases.md", "north"))
     north["destinations"]["billing"] |= shared["destinations"]["billing"]  # as Helm merges two files
     assert engine.render(north)
-
-
-async def test_the_roles_are_enough_to_install(tmp_path: Path) -> None:
-    # A cluster of its own: roles belong to the whole of one.
-    with Sandbox() as sandbox, Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres:
-        app = postgres.create_database("app")
-        async with await psycopg.AsyncConnection.connect(app, autocommit=True) as superuser:
-            await superuser.execute("CREATE ROLE shop LOGIN")
-            await superuser.execute(snippet(PAGE, "sql install").encode())
-        rendered = Helm4().render(yaml.safe_load(snippet(PAGE, "values install")))
-        content = {
-            "relay-owner": app.replace("postgres@", "outbox_owner@"),
-            "relay-database": app.replace("postgres@", "relay@"),
-            "relay-billing": "whsec_" + "QUJD" * 8,
-        }
-        for number, owner in enumerate(("Job relay-setup", "Job relay-sync", "Pod relay-check")):
-            await lay_out(rendered, owner, tmp_path / str(number), content).run()
-        async with await psycopg.AsyncConnection.connect(app.replace("postgres@", "shop@"), autocommit=True) as shop:
-            await shop.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
 
 
 def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:

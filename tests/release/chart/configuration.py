@@ -1,0 +1,34 @@
+"""The settings that the relay reads from a rendered ConfigMap."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from relay.config import Settings, load
+from tests.release.chart.helm import Manifest
+from tests.release.chart.pod import one, specs
+
+MOUNT = "/run/relay"
+
+
+def settings_of(rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]) -> Settings:
+    """Loads the configuration of the pod of `owner`, as in "Job relay-setup", with its files below `root`.
+
+    `content` is what the Secrets hold, by their names. Any other holds a text of no meaning.
+    """
+    spec = specs(rendered)[owner]
+    root.mkdir(exist_ok=True)
+    for volume in spec["volumes"]:
+        for source in volume.get("projected", {}).get("sources", []):
+            [reference] = source.values()
+            for item in reference["items"]:
+                file = root / MOUNT[1:] / item["path"]
+                file.parent.mkdir(parents=True, exist_ok=True)
+                file.write_text(content.get(reference["name"], "text") + "\n")
+    name = next(volume["configMap"]["name"] for volume in spec["volumes"] if volume["name"] == "config")
+    [text] = one(rendered, "ConfigMap", name)["data"].values()
+    (root / "relay.yaml").write_text(text.replace(MOUNT, f"{root}{MOUNT}"))
+    variables = {
+        each["name"]: each.get("value") or content.get(each["valueFrom"]["secretKeyRef"]["name"], "text")
+        for each in spec["containers"][0]["env"]
+    }
+    return load(environ=variables | {"RELAY_CONFIG": str(root / "relay.yaml")})

@@ -1,0 +1,80 @@
+"""`make chart-test`: the relay accepts the configuration that the chart renders, for every row of the matrix."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from relay.config import load
+from relay.errors import ConfigError
+from tests.release.chart.configuration import MOUNT, settings_of
+from tests.release.chart.helm import Engine, Helm4, RefusedError
+from tests.release.chart.matrix import MATRIX
+from tests.release.chart.pod import specs
+
+# What the Secrets hold; every other key is a text of no meaning.
+CONTENT = {
+    "relay-database": "postgresql://relay:secret@db.example/app",
+    "relay-billing": "whsec_" + "QUJD" * 8,
+    "relay-chat": "https://chat.example/hooks/secret",
+    "relay-proxy": "http://proxy.example:3128",
+    "owner": "postgresql://owner@db.example/app",
+}
+
+
+@pytest.mark.parametrize("row", MATRIX)
+def test_every_pod_reads_its_configuration(row: str, tmp_path: Path) -> None:
+    rendered = Helm4().render(MATRIX[row])
+    for number, owner in enumerate(specs(rendered)):
+        settings = settings_of(rendered, owner, tmp_path / str(number), CONTENT)
+        assert {each.name for each in settings.resolved_destinations()} == set(MATRIX[row].get("destinations", {}))
+
+
+@pytest.mark.parametrize("row", MATRIX)
+def test_probes_ports_and_patience_are_those_of_the_settings(row: str, tmp_path: Path) -> None:
+    rendered = Helm4().render(MATRIX[row])
+    owner = next(name for name in specs(rendered) if name.startswith("Deployment"))
+    settings, pod = settings_of(rendered, owner, tmp_path, CONTENT), specs(rendered)[owner]
+    container = pod["containers"][0]
+    assert container["ports"] == [{"name": "web", "containerPort": settings.web.port}]
+    assert {container[probe]["httpGet"]["port"] for probe in container if probe.endswith("Probe")} == {"web"}
+    assert settings.web.host in {"0.0.0.0", "::"}
+    assert pod["terminationGracePeriodSeconds"] == settings.replica.termination_grace_s
+
+
+def test_every_value_of_the_configuration_arrives(tmp_path: Path) -> None:
+    rendered = Helm4().render(MATRIX["rich destinations"])
+    settings = settings_of(rendered, "Deployment relay", tmp_path, CONTENT)
+    billing, search = settings.destinations["billing"], settings.destinations["search"]
+    assert settings.database.dsn.text() == CONTENT["relay-database"]
+    assert settings.database.listen_dsn is not None
+    assert settings.replica.payload_budget_bytes == 1 << 30
+    assert settings.registry.generation == 7
+    assert (billing.retry.max_attempts, billing.rate_per_s, len(billing.secrets)) == (20, 50, 2)
+    assert billing.tls.client_key_file == f"{tmp_path}{MOUNT}/secrets/relay-client/tls.key"
+    assert (search.on_dead, search.egress, search.deadline_s) == ("skip", ("10.0.0.0/8",), 30)
+    assert (tmp_path / "run/relay/secrets/database-ca/ca.crt").exists()
+
+
+@pytest.mark.parametrize("deadline_s", [9, 14.9, 15, 20, 45, 60])
+@pytest.mark.parametrize("drain_s", [10, 20, 25, 50])
+@pytest.mark.parametrize("lease_s", [20, 50, 90])
+def test_the_chart_refuses_the_deadlines_that_the_relay_refuses(
+    engine: Engine, deadline_s: float, drain_s: float, lease_s: float, tmp_path: Path
+) -> None:
+    config = {"replica": {"drain_s": drain_s, "lease_s": lease_s}, "defaults": {"deadline_s": deadline_s}}
+    stated = {"database": {"dsn": "host=db"}, **config}
+    (tmp_path / "relay.yaml").write_text(
+        json.dumps(stated | {"replica": config["replica"] | {"termination_grace_s": 99}})
+    )
+    try:
+        load(tmp_path / "relay.yaml", {})
+        taken = True
+    except ConfigError:
+        taken = False
+    try:
+        engine.render({"config": stated})
+        rendered = True
+    except RefusedError:
+        rendered = False
+    assert rendered == taken
