@@ -14,6 +14,8 @@ from relay.errors import RelayError
 
 _SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
 _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
+#: The databases in which this process has its turn.
+_TURNS: set[str] = set()
 
 Topics = Mapping[str, Sequence[str]]
 
@@ -39,6 +41,10 @@ def libpq_dsn(dsn: str) -> str:
 @contextlib.contextmanager
 def turn(dsn: str) -> Iterator[None]:
     """Waits until no other test process has its turn in this database. Raises RelayError."""
+    # A test that asks for the fixture while it runs starts the replica within its own turn.
+    if dsn in _TURNS:
+        yield
+        return
     with contextlib.closing(_connect(dsn)) as connection:
         while True:
             try:
@@ -46,7 +52,17 @@ def turn(dsn: str) -> Iterator[None]:
                 break
             except (errors.LockNotAvailable, errors.QueryCanceled):
                 connection.rollback()
-        yield
+        _TURNS.add(dsn)
+        try:
+            yield
+        finally:
+            _TURNS.remove(dsn)
+
+
+def forget_truncated(dsn: str) -> None:
+    """Deletes what an earlier test has left of the jobs that it truncated. Raises RelayError."""
+    with _connect(dsn) as connection:
+        connection.execute(_SQL["forget"], {})
 
 
 class Jobs:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from relay.errors import RelayError
 from relay.local.commands import environment, run_command
 from relay.local.sandbox import Sandbox, last_lines
-from relay.testing.database import Topics
+from relay.testing.database import Topics, forget_truncated, turn
 
 _TIMEOUT_S = 60.0
 _POLL_S = 0.005
@@ -37,8 +37,11 @@ class Replica:
         run_command(sandbox, self._environment, "sync")
         self._configure({})
         argv = [sys.executable, "-m", "relay", "run"]
-        self._process = sandbox.start(argv, log=self._log, env=self._environment, end=signal.SIGTERM)
-        self._wait_for("did not start", lambda line: b'"replica_started"' in line)
+        # During the turn, no test of another process truncates the jobs again.
+        with turn(dsn):
+            forget_truncated(dsn)
+            self._process = sandbox.start(argv, log=self._log, env=self._environment, end=signal.SIGTERM)
+            self._wait_for("did not start", lambda line: b'"replica_started"' in line)
 
     def migrate(self) -> None:
         """Creates the schema, or brings it up to date."""

@@ -1,5 +1,6 @@
 """The pytest plugin `relay.testing`, and its page."""
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 import outbox_receiver
+from relay.database.schema.migrate import migrate
 from tests.support.pages import ROOT, blocks, snippet
 from tests.support.postgres import Postgres
 
@@ -106,6 +108,17 @@ def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_
     url = new_database.replace("://postgres@", f"+psycopg://ci:{PASSWORD}@")
     printed = run_pytest(tmp_path, "-n2", TEST_DATABASE=url)
     assert printed.splitlines()[-1].startswith("6 passed"), printed
+
+
+def test_the_relay_starts_after_a_truncation_has_restarted_the_ids(new_database: str, tmp_path: Path) -> None:
+    asyncio.run(migrate(new_database))
+    with psycopg.connect(new_database) as connection:
+        # What TRUNCATE outbox.job RESTART IDENTITY leaves of an earlier run.
+        connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('ada', 'cancel', 1)")
+    (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
+    (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
+    printed = run_pytest(tmp_path, TEST_DATABASE=new_database)
+    assert printed.splitlines()[-1].startswith("1 passed"), printed
 
 
 def test_a_database_that_cannot_be_used_is_named_without_its_password(postgres: Postgres, tmp_path: Path) -> None:
