@@ -117,5 +117,5 @@ def test_only_the_configuration_reads_the_environment() -> None:
         for file in folder.rglob("*.py")
         if "os.environ" in (text := file.read_text()) or "getenv" in text
     }
-    # The demo sets the environment of the processes that it starts; telemetry reads OpenTelemetry's own variables.
-    assert readers - {"demo", "telemetry"} == {"config"}
+    # The local tools set the environment of the processes that they start; telemetry reads OpenTelemetry's variables.
+    assert readers - {"demo", "local", "telemetry"} == {"config"}

@@ -4,7 +4,7 @@
 --
 -- This second copy of the claim exists for the latency from commit to receiver, and is worth keeping only while it
 -- saves a tenth of that. For a single job it executes in half the time of claim.sql, 0.46 instead of 0.89 ms, and the
--- median latency is 3.0 instead of 5.2 ms. The job costs PostgreSQL 22 % and the replica 14 % less CPU time. These are
+-- median latency is 3.0 instead of 5.2 ms. The job costs PostgreSQL 22 %% and the replica 14 %% less CPU time. These are
 -- 500 jobs with each statement, by turns, on two busy cores and PostgreSQL 18.
 --
 -- If there are more `due` rows than started jobs, or at least `width`, claim.sql has to follow. A job behind the holder of

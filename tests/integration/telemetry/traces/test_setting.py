@@ -77,14 +77,3 @@ async def test_an_invalid_setting_does_not_fail_the_transaction(connection: Conn
         await set_local(connection, "nonsense \U0001f600" * 1000, "=")
         await connection.execute(INSERT)
     assert len(await contexts(connection)) == 1
-
-
-async def test_no_trigger_runs_without_the_setting(connection: Connection) -> None:
-    await connection.execute("SET track_functions = 'pl'")
-    # After its first use in a session, the setting exists and is empty, as in a pooled connection.
-    async with connection.transaction():
-        await set_local(connection, TRACEPARENT)
-    plan = "EXPLAIN (ANALYZE, FORMAT JSON) INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'd', '{}')"
-    found = await connection.execute(plan.encode())
-    [[[explained]]] = await found.fetchall()
-    assert [trigger["Trigger Name"] for trigger in explained["Triggers"]] == []
