@@ -74,6 +74,8 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
         for producer in producers:
             group.create_task(producer.run())
         await faults.run(seconds)
+        if seconds >= TELLING_S:
+            await faults.crash_until_a_claim_is_forgotten()
         sampler.stopping = True
         for producer in producers:
             producer.stopping = True

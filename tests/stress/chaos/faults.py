@@ -23,6 +23,7 @@ _DEAD = b"SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id"
 
 # Every so many faults one is a crash of the database.
 _CRASH_EVERY = 3
+_MORE_CRASHES = 15
 
 
 class Faults:
@@ -66,6 +67,15 @@ class Faults:
                 self.done[-1] += f" ({type(error).__name__})"
             await asyncio.sleep(self._rng.uniform(0.3, 2.0))
         await self._restart_dead()
+
+    async def crash_until_a_claim_is_forgotten(self) -> None:
+        """Crashes the database again if no crash has lost a claim yet, which is a matter of chance."""
+        for _ in range(_MORE_CRASHES):
+            if self.forgotten_claims:
+                return
+            self.done.append("crash")
+            await self._crash()
+            await asyncio.sleep(self._rng.uniform(1.0, 2.0))
 
     async def _restart_dead(self) -> None:
         for name in self._fleet.names:
