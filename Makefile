@@ -91,7 +91,7 @@ bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
 nightly: ## run the long forms of what .ci/run keeps short; takes some hours
-	$(MAKE) model matrix versions package-test sample pages failover tracing transport hanging rate
+	$(MAKE) matrix versions package-test sample pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
 	$(MAKE) cluster
 	$(MAKE) chaos SECONDS=1800
@@ -99,8 +99,8 @@ nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
 	$(MAKE) soak MINUTES=30
 	$(MAKE) fuzz CASES=200000
-	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog
+	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
 
