@@ -67,7 +67,7 @@ setup:
   # -- Additional annotations of the Jobs of `relay migrate` and `relay sync`. `helm.sh/hook-delete-policy` replaces the chart's policy, which deletes a failed Job.
   annotations: {}
 
-# -- Number of pods, if `autoscaling` is off. With Helm 4, an upgrade keeps the number that `kubectl scale` has set.
+# -- Number of pods, if `autoscaling` is off. With Helm 4, an upgrade keeps a number above 0 that `kubectl scale` has set.
 replicaCount: 2
 
 # -- Number of old ReplicaSets that are kept for `kubectl rollout undo`.

@@ -55,7 +55,7 @@
 {{- end }}
 
 {{- define "relay.drainSeconds" -}}
-{{- $replica := default dict .Values.config.replica -}}
+{{- $replica := default dict (.Values.config).replica -}}
 {{- hasKey $replica "drain_s" | ternary $replica.drain_s 25 | include "relay.seconds" -}}
 {{- end }}
 
@@ -71,7 +71,7 @@
 
 {{- /* relay.yaml as JSON, with its references not yet replaced. */ -}}
 {{- define "relay.stated" -}}
-{{- $stated := deepCopy .Values.config -}}
+{{- $stated := deepCopy (default dict .Values.config) -}}
 {{- $database := default dict $stated.database -}}
 {{- if and .Values.database.existingSecret $database.dsn -}}
   {{- fail "database.existingSecret and config.database.dsn are both set; keep one of them" -}}
@@ -84,7 +84,7 @@
 {{- $_ := set $replica "termination_grace_s" (include "relay.graceSeconds" . | int) -}}
 {{- $_ := set $stated "database" $database -}}
 {{- $_ := set $stated "replica" $replica -}}
-{{- $_ := set $stated "destinations" .Values.destinations -}}
+{{- $_ := set $stated "destinations" (default dict .Values.destinations) -}}
 {{- include "relay.deadlines" $stated -}}
 {{- $stated | toJson -}}
 {{- end }}

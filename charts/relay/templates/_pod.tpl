@@ -86,5 +86,5 @@ volumes:
 {{- define "relay.podLabels" -}}
 {{- /* Without the chart's version, so that a newer chart alone does not replace pods. */ -}}
 {{- $labels := omit (include "relay.labels" .root | fromYaml) "helm.sh/chart" -}}
-{{- merge (dict "app.kubernetes.io/component" .component) $labels .root.Values.podLabels | toYaml -}}
+{{- merge (dict "app.kubernetes.io/component" .component) $labels (default dict .root.Values.podLabels) | toYaml -}}
 {{- end }}

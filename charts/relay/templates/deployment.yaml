@@ -17,7 +17,7 @@ spec:
   template:
     metadata:
       labels: {{- include "relay.podLabels" (dict "root" $ "component" "replica") | nindent 8 }}
-      {{- $annotations := deepCopy .Values.podAnnotations }}
+      {{- $annotations := deepCopy (default dict .Values.podAnnotations) }}
       {{- if .Values.restartOnConfigChange }}
       {{- $_ := set $annotations "checksum/config" (include "relay.yaml" . | sha256sum) }}
       {{- end }}

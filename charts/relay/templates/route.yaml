@@ -1,7 +1,7 @@
 {{- if and (or (.Values.ingress).enabled (.Values.httpRoute).enabled) (not .Values.service.enabled) }}
 {{- fail "ingress.enabled and httpRoute.enabled need service.enabled" }}
 {{- end }}
-{{- $adminPath := (.Values.config.web).admin_path | default "/admin" }}
+{{- $adminPath := ((.Values.config).web).admin_path | default "/admin" }}
 {{- with .Values.ingress }}
 {{- if .enabled }}
 apiVersion: networking.k8s.io/v1

@@ -1,5 +1,5 @@
 {{- /* `relay sync` fails without any destination to register or retire. */}}
-{{- $syncs := and .Values.sync.enabled (gt (len (concat (keys .Values.destinations) .Values.sync.retire)) 0) }}
+{{- $syncs := and .Values.sync.enabled (or .Values.destinations .Values.sync.retire) }}
 {{- if or .Values.migrate.enabled $syncs }}
 {{- /* These hooks run before the release's other objects exist, so they have objects of their own. */}}
 {{- $before := include "relay.hook" (dict "when" "pre" "weight" -5) | fromYaml }}
@@ -11,7 +11,7 @@ data:
 {{- $account := include "relay.serviceAccount" . }}
 {{- if .Values.serviceAccount.create }}
 {{- $account = printf "%s-setup" (include "relay.fullname" .) }}
-{{- $annotations := merge (dict) $before .Values.serviceAccount.annotations }}
+{{- $annotations := merge (dict) $before (default dict .Values.serviceAccount.annotations) }}
 ---
 apiVersion: v1
 kind: ServiceAccount

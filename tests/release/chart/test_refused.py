@@ -3,8 +3,9 @@
 from typing import Any
 
 import pytest
+import yaml
 
-from tests.release.chart.helm import Engine, RefusedError
+from tests.release.chart.helm import CHART, Engine, RefusedError
 from tests.release.chart.matrix import BACKLOG, BILLING, DATABASE
 
 Values = dict[str, Any]
@@ -101,3 +102,16 @@ def test_a_contradiction_fails_the_render_with_a_sentence(engine: Engine, senten
 
 def test_a_grace_period_that_is_just_long_enough_is_taken(engine: Engine) -> None:
     assert engine.render(DATABASE | {"terminationGracePeriodSeconds": 35})
+
+
+def _empty_as_null(values: Values) -> Values:
+    nested = {key: _empty_as_null(value) for key, value in values.items() if isinstance(value, dict)}
+    nulls = {key: None for key, value in values.items() if value in ({}, [])}
+    return {key: value for key, value in nested.items() if value} | nulls
+
+
+def test_a_key_whose_entries_are_commented_out_counts_as_empty(engine: Engine) -> None:
+    defaults = yaml.safe_load((CHART / "values.yaml").read_text())
+    nulls = _empty_as_null(defaults)
+    assert {"destinations", "config", "sync"} < nulls.keys()
+    assert engine.render(DATABASE | nulls) == engine.render(DATABASE)

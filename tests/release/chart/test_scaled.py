@@ -37,7 +37,7 @@ def upgrade(engine, tmp_path):
     return replicas
 
 
-@pytest.mark.parametrize(("current", "count"), [(3, 2), (0, 2), (5, 5)])
+@pytest.mark.parametrize(("current", "count"), [(3, 2), (1, 2), (5, 5)])
 def test_server_side_apply_keeps_the_number_that_kubectl_has_set(upgrade, current, count):
     assert upgrade([HELM_4, SCALE], current, count) == current
 

@@ -70,7 +70,15 @@ async def scale(it: Installation) -> None:
     assert len(await it.pods()) == 1
 
     del it.values["replicaCount"]
-    await it.type("helm rollback" if it.major == "3" else "--force-conflicts")
+    if it.major == "3":
+        await it.type("helm rollback")
+    else:
+        *_, wanted, _ = json.loads(await it.terminal.run(f"{it.documented('helm history')} --output json"))
+        # The refused rollback adds a revision, so the forced one has to name its target.
+        assert "conflict" in await it.terminal.refused(it.documented("helm rollback"))
+        await it.terminal.run(it.documented("--force-conflicts").replace("REVISION", str(wanted["revision"])))
+    await it.rolled_out()
+    assert len(await it.pods()) == (2 if it.major == "3" else 3)
     await it.upgrade()
     assert len(await it.pods()) == 2
 
