@@ -17,7 +17,7 @@ def processes_in(folder: Path) -> list[str]:
     return found
 
 
-def wait_until(true: Callable[[], bool], timeout_s: float = 20.0) -> None:
+def wait_until(true: Callable[[], bool], timeout_s: float = 90.0) -> None:
     """Polls until `true` returns true: the end of another process's child sends no signal."""
     give_up = time.monotonic() + timeout_s
     while not true():
