@@ -20,7 +20,8 @@ from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import NAME, Rig, receiver
 from tests.bench.stage import watched
-from tests.support.postgres import Postgres, free_port
+from tests.support.ports import free_port
+from tests.support.postgres import Postgres
 
 DESTINATIONS = (1, 20, 1_000, 5_000)
 FEW, MOST = 10, 5_000

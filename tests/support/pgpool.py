@@ -8,7 +8,7 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 
 PROGRAM = Path("/usr/sbin/pgpool")
 

@@ -1,6 +1,5 @@
 """Runs Debian's pgbouncer in transaction mode in front of a test's database."""
 
-import socket
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -9,6 +8,7 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import Sandbox
+from tests.support.ports import free_port
 
 PROGRAM = Path("/usr/sbin/pgbouncer")
 
@@ -17,9 +17,7 @@ PROGRAM = Path("/usr/sbin/pgbouncer")
 def pgbouncer(sandbox: Sandbox, dsn: str, users: Sequence[str] = ()) -> Iterator[str]:
     """Yields a DSN for `dsn` through the pooler, which accepts the user postgres and `users`."""
     server_dsn = psycopg.conninfo.conninfo_to_dict(dsn)
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = free_port()
     auth_file, settings = sandbox.path / f"users-{port}.txt", sandbox.path / f"pgbouncer-{port}.ini"
     auth_file.write_text("".join(f'"{user}" ""\n' for user in ("postgres", *users)))
     settings.write_text(

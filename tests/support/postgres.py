@@ -1,7 +1,6 @@
 """A private PostgreSQL cluster that tests can configure, crash and promote."""
 
 import signal
-import socket
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -10,6 +9,7 @@ from psycopg import sql
 
 from relay.local import postgres
 from relay.local.sandbox import Sandbox
+from tests.support.ports import free_port
 
 
 class Postgres(postgres.Postgres):
@@ -55,10 +55,3 @@ class Postgres(postgres.Postgres):
         """Stops and starts on the same address."""
         self.stop()
         self.start()
-
-
-def free_port() -> int:
-    """Returns a port of 127.0.0.1 that was free just now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])

@@ -27,7 +27,8 @@ from relay.web import health
 from relay.web.server import serve
 from tests.conftest import Connection
 from tests.integration.telemetry.metrics.scrape import Web
-from tests.support.postgres import Postgres, free_port
+from tests.support.ports import free_port
+from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.replica import Installation
 

@@ -9,7 +9,7 @@ import pytest
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.integration.web.site import TOKENS
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 from tests.support.table import until

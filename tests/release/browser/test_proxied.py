@@ -9,7 +9,7 @@ import pytest
 from playwright.async_api import expect
 
 from tests.integration.web.site import TOKENS, site
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 
 _NGINX = """
 daemon off;

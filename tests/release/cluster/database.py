@@ -1,6 +1,5 @@
 """The applications' PostgreSQL, outside the cluster."""
 
-import socket
 from typing import Any
 
 import psycopg
@@ -9,6 +8,7 @@ from psycopg.conninfo import make_conninfo
 from relay.local.sandbox import Sandbox
 from tests.release.cluster.page import PAGE
 from tests.support.pages import snippet
+from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 
 # The superuser has no password, so it cannot connect through the network.
@@ -23,8 +23,7 @@ class Database:
         access.write_text(ACCESS)
         access.chmod(0o644)
         self._server = Postgres(sandbox, options={"fsync": "off", "listen_addresses": address, "hba_file": str(access)})
-        with socket.create_server((address, 0)) as probe:
-            self._server.port = probe.getsockname()[1]
+        self._server.port = free_port()
         self._server.start()
         self.host, self.port = address, self._server.port
         self.execute("CREATE DATABASE app", "postgres")

@@ -13,7 +13,7 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 
 BINARIES = Path("/usr/lib/postgresql/15/bin")
 # The shortest that Patroni accepts. A killed leader is replaced when its key in etcd has expired.

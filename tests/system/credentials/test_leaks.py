@@ -16,7 +16,7 @@ from relay.rules.signing import public_key, signing_key
 from tests.conftest import Connection
 from tests.integration.schema.rows import column
 from tests.integration.telemetry.traces.collector import Collector
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 from tests.support.table import until

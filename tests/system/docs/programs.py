@@ -19,7 +19,7 @@ from relay.rules.request import headers
 from relay.rules.signing import secret_bytes
 from tests.conftest import Connection
 from tests.support.pages import ROOT, snippet
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.replica import SECRET, Installation
 from tests.support.table import rows, until
 

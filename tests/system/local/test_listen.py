@@ -20,7 +20,7 @@ from relay.local.received import Received
 from relay.model.delivery import Answer, Fault, Job, Result
 from relay.model.destination import Destination
 from relay.rules.request import headers
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, status
 from tests.system.docs.wire import JOB
 

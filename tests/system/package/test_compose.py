@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[3]
 Service = dict[str, Any]

@@ -12,7 +12,7 @@ from aiohttp import web
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.conftest import Connection
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.replica import SECRET, Installation, Replica
 from tests.support.table import counts, rows, until, value

@@ -14,6 +14,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from tests.conftest import Connection
 from tests.stress.faults.proxy import Proxy
+from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import SECRET, Done, Installation
@@ -79,9 +80,7 @@ async def test_after_30_s_without_a_database_the_exit_code_is_3(installation: In
 
 async def test_a_start_waits_for_the_database(installation: Installation, database: str) -> None:
     parts = conninfo_to_dict(database)
-    with socket.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        port = reserved.getsockname()[1]
+    port = free_port()
     installation.dsn = make_conninfo(database, host="127.0.0.1", port=port)
     installation.configure(HOOK)
     replica = await installation.spawn()

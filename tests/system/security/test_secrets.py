@@ -14,7 +14,7 @@ from psycopg.conninfo import make_conninfo
 from tests.conftest import Connection
 from tests.integration.schema.rows import column
 from tests.integration.web.site import form_token, log_in
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 from tests.support.table import until

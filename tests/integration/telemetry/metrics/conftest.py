@@ -7,7 +7,7 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.integration.telemetry.metrics.scrape import Web
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.replica import Installation
 
 

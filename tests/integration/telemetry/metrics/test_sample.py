@@ -23,7 +23,7 @@ from relay.telemetry.tally import Tally
 from tests.conftest import Connection
 from tests.integration.telemetry.metrics.scrape import Web
 from tests.stress.failover.standby import pair
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 

@@ -17,7 +17,7 @@ from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.integration.telemetry.metrics.scrape import Web
 from tests.integration.telemetry.traces.collector import Collector
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 

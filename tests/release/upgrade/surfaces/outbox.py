@@ -12,7 +12,7 @@ from tests.conftest import Connection
 from tests.integration.cli.conftest import rows, until
 from tests.release.upgrade.surfaces.sql import TRACE, insert
 from tests.support.command import run_relay
-from tests.support.postgres import free_port
+from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import PATIENCE_S, Installation
 

@@ -1,0 +1,36 @@
+"""Ports for servers that a test starts later, or starts again."""
+
+import fcntl
+import os
+import socket
+import tempfile
+from pathlib import Path
+
+# The kernel gives ports from 32768 on to outgoing connections and to servers that ask for any, and Kubernetes takes
+# those from 30000 on. So nobody takes a port of this range between the moment it is chosen and the server's start.
+PORTS = range(20_000, 30_000)
+# All test processes of a user take turns through the range, so no two of them get the same port.
+_TURN = Path(tempfile.gettempdir()) / f"outbox-relay-test-ports-{os.getuid()}"
+
+
+def free_port() -> int:
+    """Returns a port of 127.0.0.1 that is free, and that neither the kernel nor another test will take."""
+    with open(os.open(_TURN, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        last = int.from_bytes(file.read())
+        for turn in range(last + 1, last + 1 + len(PORTS)):
+            port = PORTS[turn % len(PORTS)]
+            if _is_free(port):
+                file.seek(0)
+                file.write(turn.to_bytes(8))
+                return port
+    raise OSError(f"no port from {PORTS[0]} to {PORTS[-1]} is free")
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
