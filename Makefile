@@ -99,7 +99,7 @@ nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
 	$(MAKE) soak MINUTES=30
 	$(MAKE) fuzz CASES=200000
-	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog
+	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog held
 	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
@@ -207,6 +207,11 @@ backlog: $(READY) ## measure pages per claim, throughput, CPU and latency with J
 
 troubles: $(READY) ## measure throughput, CPU and latency with a backlog, broken destinations, many destinations, vacuum held back; QUICK=1
 	@$(BIN)/python -m tests.bench.troubles $(if $(QUICK),--quick)
+
+held: MINUTES = 60
+held: $(READY) ## measure latency, CPU and pages while a snapshot holds vacuum back for MINUTES=60; needs 30 GB of disk
+	@$(BIN)/python -m tests.bench.recurring
+	@$(BIN)/python -m tests.bench.held --minutes $(MINUTES)
 
 hanging: $(READY) ## measure how a hanging destination affects 19 others; prints JSON as the last line
 	@$(BIN)/python -m tests.bench.hanging

@@ -47,6 +47,7 @@ CREATE TABLE outbox.sample (
     taken_at timestamptz NOT NULL DEFAULT now(),
     taken_by text        NOT NULL,
     gauges   jsonb       NOT NULL,
+    mark     jsonb,
     CONSTRAINT sample_pkey PRIMARY KEY (latest),
     CONSTRAINT sample_is_one_row CHECK (latest)
 );
@@ -54,6 +55,8 @@ CREATE TABLE outbox.sample (
 -- The page that this stored comment means is docs/reference/metrics.md.
 COMMENT ON TABLE outbox.sample IS
     'The latest values of the gauges in docs/metrics.md that cost a query: [name, destination, reason, value].';
+COMMENT ON COLUMN outbox.sample.mark IS
+    'While vacuum is held back: the ids of the unfinished jobs, the last id drawn, and the open transactions.';
 
 -- A replica's own counters end with its process, so every replica adds its attempts to these rows.
 CREATE TABLE outbox.traffic (

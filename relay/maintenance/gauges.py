@@ -7,14 +7,19 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 
 from relay.database.connection.pool import Database, Transaction
+from relay.database.row import Row
 from relay.database.schema.migration import Comparison, judge, migrations
 from relay.database.schema.problems import add_problems
+from relay.database.store import marks
 from relay.database.store.clock import Clock
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.database.store.rows import as_jsonb
+from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
-from relay.operator.status import DestinationStatus, WaitingLane, share
+from relay.model.marks import Mark, Unfinished
+from relay.operator.status import DestinationStatus, WaitingLane, counted_destinations, lanes_to_read, share
 from relay.rules.cooldown import Cooldown
+from relay.rules.marks import DEAD_ROWS
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
 from relay.telemetry.tally import Gauge, Tally
@@ -35,7 +40,8 @@ class Sampler:
     """Reads the latest sample with each step, and takes a new one if that is `every_s` old.
 
     If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old.
-    Samples are also rarer while they are slow, as they are when vacuum is held back (`relay.rules.cooldown`).
+    Samples are also rarer while they are slow (`relay.rules.cooldown`). While vacuum is held back, each sample leaves a
+    mark, from which the next one continues.
 
     A lock lets only one replica take it. So the database does this work once an interval, however many replicas there
     are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.
@@ -62,10 +68,14 @@ class Sampler:
         self._rng = rng
         self._cooldown = Cooldown()
         self._cooldown_s = 0.0
+        self._marker = Marker()
+        self._dead_rows = 0.0
         self._wanted = migrations()
         self._taken_s = time.monotonic()
         #: The latest sample; empty before the first one.
         self.gauges: list[Gauge] = []
+        #: The mark of that sample; None unless vacuum is held back.
+        self.mark: Mark | None = None
         #: How the database's schema compares with this version's, as of the last step; None before the first one.
         self.schema: Comparison | None = None
 
@@ -73,6 +83,11 @@ class Sampler:
     def age_s(self) -> float:
         """Seconds since any replica took the latest sample; before the first one, since this replica started."""
         return time.monotonic() - self._taken_s
+
+    @property
+    def held_rows(self) -> float:
+        """The dead rows of the job table if vacuum is held back, otherwise 0."""
+        return self._dead_rows if self.mark else 0.0
 
     async def step(self) -> float:
         """Reads the sample if that is due; returns the seconds until the next step."""
@@ -92,12 +107,15 @@ class Sampler:
             await self._clock.compare(transaction)
             self._report_clock()
             [(locked,)] = await transaction.fetch("sample_lock", {})
-            latest = [(row.age_s, row.gauges) for row in await transaction.fetch("sample", {})]
+            samples = await transaction.fetch("sample", {})
+            latest = [(row.age_s, row.gauges) for row in samples]
+            mark = marks.loaded(samples[0].mark) if samples else None
             if locked and all(age_s >= max(self._every_s(), self._cooldown_s) for age_s, _ in latest):
                 began_s = time.monotonic()
-                gauges = await _take(transaction)
+                gauges, mark = await self._take(transaction, mark)
                 self._cooldown_s = self._cooldown.after(time.monotonic() - began_s)
-                await transaction.fetch("sample_write", {"locked_by": self._locked_by, "gauges": as_jsonb(gauges)})
+                written = {"locked_by": self._locked_by, "gauges": as_jsonb(gauges), "mark": marks.stored(mark)}
+                await transaction.fetch("sample_write", written)
                 latest, backlog = [(0.0, gauges)], _backlog(gauges)
             applied = await transaction.fetch("migrations", {})
             self.schema = await add_problems(judge(list(applied), self._wanted), transaction)
@@ -105,6 +123,15 @@ class Sampler:
         for age_s, gauges in latest:
             self._taken_s = now_s - age_s
             self.gauges = [Gauge(*each) for each in gauges]
+        self.mark = mark
+        self._dead_rows = sum(each.value for each in self.gauges if each.name == "relay.table.dead_rows")
+
+    async def _take(self, transaction: Transaction, last: Mark | None) -> tuple[list[Gauge], Mark | None]:
+        """Returns a new sample, and its mark if vacuum is held back."""
+        [vacuum] = await transaction.fetch("vacuum", {})
+        held_back = vacuum.lasting and vacuum.dead_rows >= DEAD_ROWS
+        mark, jobs = await self._marker.move(transaction, last) if held_back else (None, None)
+        return [*await _of_jobs(transaction, jobs), *_of_vacuum(vacuum)], mark
 
     def _report_clock(self) -> None:
         """Logs once when this machine's clock and the database's differ, and once when they agree again."""
@@ -120,25 +147,33 @@ def cap_of_each(registered: int) -> int:
     return min(CAP, share(CAP_OF_ALL, registered, least=CAP_AT_LEAST))
 
 
-async def _take(transaction: Transaction) -> list[Gauge]:
-    """Returns a new sample, without the gauges that are 0: thousands of destinations may have no jobs."""
+async def _of_jobs(transaction: Transaction, jobs: Sequence[Unfinished] | None) -> list[Gauge]:
+    """Returns the gauges of jobs and lanes, without those that are 0: thousands of destinations may have no jobs.
+
+    `jobs` are all unfinished jobs, if a mark has given them.
+    """
     [(registered, compared)] = await transaction.fetch("sample_scope", {})
     cap = cap_of_each(registered)
-    status = [row.into(DestinationStatus) for row in await transaction.fetch("status", {"cap": cap, "running": False})]
+    rows = await transaction.fetch("status", {"cap": cap, "running": False, "marked": jobs is not None})
+    status = counted_destinations(rows, jobs, cap=cap)
     names = [each.name for each in status]
-    some = {"destinations": names, "walk": share(LANES, len(names)), "show": None, "cap": BEHIND, "retired": False}
+    some = {**lanes_to_read(names, jobs, LANES), "show": None, "cap": BEHIND, "retired": False}
     lanes = [row.into(WaitingLane) for row in await transaction.fetch("lanes", some)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
-    [(held_s, held_transactions, dead_tuples)] = await transaction.fetch("vacuum", {})
     disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])
     return [
         *(gauge for each in status for gauge in _of_destination(each)),
         *_of_lanes(lanes),
         *(Gauge("relay.destination.disagreement", name, "", 1.0) for name in disagreeing),
         Gauge("relay.jobs.unrouted", "", "", unrouted),
-        Gauge("relay.vacuum.held", "", "", held_s),
-        Gauge("relay.vacuum.horizon", "", "", held_transactions),
-        Gauge("relay.table.dead_rows", "", "", dead_tuples),
+    ]
+
+
+def _of_vacuum(vacuum: Row) -> list[Gauge]:
+    return [
+        Gauge("relay.vacuum.held", "", "", vacuum.held_s),
+        Gauge("relay.vacuum.horizon", "", "", vacuum.held_transactions),
+        Gauge("relay.table.dead_rows", "", "", vacuum.dead_rows),
     ]
 
 

@@ -3,13 +3,15 @@
 import logging
 import random
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from relay.config.sections import RetentionSection
 from relay.database.store.jobs import Store
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token
 from relay.model.destination import Destination
+from relay.model.marks import Unfinished
+from relay.rules import unfinished
 from relay.rules.cooldown import Cooldown
 from relay.telemetry import event
 
@@ -27,7 +29,8 @@ _LANES_AT_ONCE = 1000
 class Sweeper:
     """Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time.
 
-    It reads `destinations` and `retention` in each step, since a reload may change them.
+    It reads `destinations` and `retention` in each step, since a reload may change them. While vacuum is held back,
+    `from_mark` returns all unfinished jobs, so that no step reads dead index entries. Otherwise it returns None.
     """
 
     def __init__(
@@ -36,6 +39,7 @@ class Sweeper:
         destinations: Mapping[str, Destination],
         retention: Callable[[], RetentionSection],
         *,
+        from_mark: Callable[[], Awaitable[Sequence[Unfinished] | None]],
         wake: Callable[[str], None],
         on_reclaimed: Callable[[Sequence[Reclaimed]], None],
         rng: random.Random,
@@ -43,6 +47,7 @@ class Sweeper:
         self._store = store
         self._destinations = destinations
         self._retention = retention
+        self._from_mark = from_mark
         self._wake = wake
         self._on_reclaimed = on_reclaimed
         self._rng = rng
@@ -67,7 +72,7 @@ class Sweeper:
         if self._failed:
             self._expired_s, found_s = {}, began_s + _AFTER_OUTAGE_S
         self._failed = True
-        expired, rest_s = await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
+        expired, rest_s = await self._expired_leases()
         self._failed = False
         rest_s = max(rest_s, self._cooldown.after(time.monotonic() - began_s))
         self._expired_s = {token: self._expired_s.get(token, found_s) for token in expired}
@@ -87,7 +92,7 @@ class Sweeper:
 
         Also reports dead jobs that hold back others.
         """
-        stranded, self._repaired_up_to = await self._store.repair_stranded(self._repaired_up_to, limit=_LANES_AT_ONCE)
+        stranded, self._repaired_up_to = await self._repair()
         self.repaired += len(stranded)
         for destination, entity_key in stranded:
             # An error, since claims and settles strand no lane: each event shows a bug.
@@ -102,6 +107,16 @@ class Sweeper:
         )
         more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
         return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
+
+    async def _expired_leases(self) -> tuple[list[Token], float]:
+        if (jobs := await self._from_mark()) is None:
+            return await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
+        return await self._store.still_expired(unfinished.expired(jobs, self._destinations, limit=_FOUND_AT_ONCE)), 0.0
+
+    async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
+        if (jobs := await self._from_mark()) is None:
+            return await self._store.repair_stranded(self._repaired_up_to, limit=_LANES_AT_ONCE)
+        return await self._store.repair(unfinished.stranded(jobs)[:_LANES_AT_ONCE]), ("", "")
 
     def _served(self) -> list[Destination]:
         return list(self._destinations.values())

@@ -37,7 +37,7 @@ class Steps:
         async def still_open() -> str | None:
             nonlocal left
             [found] = await self._database.transact(("transactions", {}))
-            left = {each: session for each, session in found if left is None or each in left}
+            left = {row.id: row.session for row in found if left is None or row.id in left}
             return f"{counted(len(left), 'open transaction')}: {'; '.join(left.values())}" if left else None
 
         await self._wait(still_open)

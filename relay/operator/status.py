@@ -1,12 +1,18 @@
 """A snapshot of the outbox: every destination, the lanes that have waited longest, and the live replicas."""
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.statements import Parameters
+from relay.database.store import marks
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.fleet import Disagreement
+from relay.model.marks import Unfinished
 from relay.operator.traffic import Traffic, recent
+from relay.rules import unfinished
 from relay.rules.condition import Condition, obstacle, summarise
 from relay.rules.text import counted
 
@@ -109,8 +115,10 @@ class Forecast:
 async def status(database: Database, registered: int) -> Status:
     """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
+    [samples] = await database.transact(("sample", {}))
+    jobs = await marks.unfinished_since(database, marks.loaded(samples[0].mark) if samples else None)
     found, [(unrouted,)], replicas, published, attempts, fingerprints = await database.transact(
-        ("status", {"cap": cap, "running": True}),
+        ("status", {"cap": cap, "running": True, "marked": jobs is not None}),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
         ("conditions", {"destinations": None}),
@@ -121,23 +129,17 @@ async def status(database: Database, registered: int) -> Status:
     traffic = recent(attempts)
     disagreeing = disagreements(fingerprints)
     destinations = [
-        row.into(
-            DestinationStatus,
-            condition=known.get(row.name, Condition()) if replicas else None,
-            last_5_min=traffic.get((row.name, 5)),
-            last_hour=traffic.get((row.name, 60)),
-            disagreement=disagreeing.get(row.name),
+        replace(
+            each,
+            condition=known.get(each.name, Condition()) if replicas else None,
+            last_5_min=traffic.get((each.name, 5)),
+            last_hour=traffic.get((each.name, 60)),
+            disagreement=disagreeing.get(each.name),
         )
-        for row in found
+        for each in counted_destinations(found, jobs, cap=cap)
     ]
     names = [each.name for each in destinations]
-    parameters = {
-        "destinations": names,
-        "walk": share(LANES_WALKED, len(names)),
-        "show": LANES_SHOWN,
-        "cap": cap,
-        "retired": True,
-    }
+    parameters = {**lanes_to_read(names, jobs, LANES_WALKED), "show": LANES_SHOWN, "cap": cap, "retired": True}
     [lanes] = await database.transact(("lanes", parameters))
     return Status(
         cap=cap,
@@ -146,6 +148,21 @@ async def status(database: Database, registered: int) -> Status:
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
     )
+
+
+def counted_destinations(
+    rows: Sequence[Row], jobs: Sequence[Unfinished] | None, *, cap: int
+) -> list[DestinationStatus]:
+    """Returns the rows of status.sql. If a mark has given the unfinished `jobs`, their counts are filled in."""
+    counts = {name: each._asdict() for name, each in unfinished.counts(jobs or (), cap=cap).items()}
+    return [row.into(DestinationStatus, **counts.get(row.name, {})) for row in rows]
+
+
+def lanes_to_read(names: Sequence[str], jobs: Sequence[Unfinished] | None, lanes: int) -> Parameters:
+    """Returns the parameters of lanes.sql with which these destinations share so many `lanes`."""
+    walk = share(lanes, len(names))
+    first_ids = None if jobs is None else unfinished.followed(jobs, limit=walk)
+    return {"destinations": list(names), "walk": walk, "first_ids": first_ids}
 
 
 def forecast(status: Status, destination: str, verb: Literal["pause", "resume"], *, now: bool) -> Forecast:

@@ -19,7 +19,7 @@ class Slowness:
         if took_s > _SLOW_S * (1 + jobs / _JOBS):
             self.until_s = max(self.until_s, now_s + _SLOW_FOR_S)
 
-    def scouted(self, now_s: float, *, took_s: float, pause_s: float) -> None:
-        """Records a query of the scout. A slow one counts until the next one, after `pause_s`, has returned."""
-        if took_s > _SLOW_S:
+    def scouted(self, now_s: float, *, took_s: float, pause_s: float, marked: bool = False) -> None:
+        """Records a query of the scout. A slow or `marked` one counts until the next, after `pause_s`, has returned."""
+        if marked or took_s > _SLOW_S:
             self.until_s = now_s + pause_s + took_s + _SLOW_FOR_S

@@ -21,6 +21,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
+from relay.database.store.marks import unfinished_since
 from relay.http.sender import Sender
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.replay import Replayer
@@ -34,6 +35,7 @@ from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.beat import Beat
 from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.fronts import Fronts
 from relay.pipeline.claim.policy import ClaimPolicy
 from relay.pipeline.claim.scout import Scout
 from relay.pipeline.deliver import Deliverer
@@ -107,6 +109,8 @@ class Replica:
             rng=rng,
         )
         claimer = Claimer(self._store, self._claim_policy, on_claimed=self._on_claimed)
+        fronts = Fronts(database, self.destinations)
+        scout = Scout(self._store, self._claim_policy, fronts=fronts, held_rows=lambda: self.sampler.held_rows)
         self._listener = Listener(
             settings.database.current_listen_dsn,
             settings.database.current_dsn,
@@ -132,6 +136,7 @@ class Replica:
             self._store,
             self.destinations,
             self._retention,
+            from_mark=lambda: unfinished_since(database, self.sampler.mark),
             wake=self._wake_destination,
             on_reclaimed=self._tally.reclaimed,
             rng=rng,
@@ -149,7 +154,7 @@ class Replica:
 
         steps = {
             "claim": self._settler.hold_back(claimer.step),
-            "scout": Scout(self._store, self._claim_policy).step,
+            "scout": scout.step,
             "beat": beat.step,
             "settle": self._settler.step,
             "renew": self._leases.step,

@@ -95,11 +95,13 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
     lanes = {
         "destinations": names,
         "walk": share(LANES_WALKED, destinations),
+        "first_ids": None,
         "show": LANES_SHOWN,
         "cap": cap,
         "retired": True,
     }
-    return [("status", {"cap": cap, "running": True}), ("lanes", lanes), ("unrouted", {"cap": cap}), ("replicas", {})]
+    status = {"cap": cap, "running": True, "marked": False}
+    return [("status", status), ("lanes", lanes), ("unrouted", {"cap": cap}), ("replicas", {})]
 
 
 class Report:

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -144,12 +144,14 @@ class Stage:
 
 
 @contextmanager
-def watched(sandbox: Sandbox, *, core: int | None = None, major: str = "embedded") -> Iterator[Postgres]:
+def watched(
+    sandbox: Sandbox, *, core: int | None = None, major: str = "embedded", options: Mapping[str, str] = OPTIONS
+) -> Iterator[Postgres]:
     """A durable PostgreSQL that counts statements and has roles for producers and for whoever watches.
 
     On one `core` where named; `major` is another version than the demo's.
     """
-    with Postgres(sandbox, tcp=True, options=OPTIONS, binaries=majors.binaries(major)) as postgres:
+    with Postgres(sandbox, tcp=True, options=options, binaries=majors.binaries(major)) as postgres:
         # What is in template1 is in every database that is made.
         with psycopg.connect(postgres.dsn("template1"), autocommit=True) as connection:
             connection.execute("CREATE ROLE watcher SUPERUSER LOGIN")

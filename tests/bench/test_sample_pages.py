@@ -35,10 +35,11 @@ def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
         "sample_lock": {},
         "sample": {},
         "registry": {},
-        "status": {"cap": cap, "running": False},
+        "status": {"cap": cap, "running": False, "marked": False},
         "lanes": {
             "destinations": list(destinations),
             "walk": walk,
+            "first_ids": None,
             "show": None,
             "cap": gauges.BEHIND,
             "retired": False,

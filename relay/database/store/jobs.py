@@ -112,7 +112,8 @@ class Store:
         written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
         outcomes = {**written, **rows.failure_parameters(batch), "replica": self._replica}
         touched, locked_by = rows.lanes_of(batch), self._next_lease()
-        lanes_touched = {**rows.lane_parameters(touched), "locked_by": locked_by, "lease_s": self._lease_s}
+        lease = {"locked_by": locked_by, "lease_s": self._lease_s}
+        lanes_touched = {**rows.lane_parameters(touched, settled=True), **lease}
         advance = [("settle_lanes", lanes_touched)] if touched else []
         gone = {s.job.destination: s.failure.detail for s in batch if s.pauses and s.failure}
         pauses = [("pause", {"name": name, "why": why, "actor": self._replica}) for name, why in sorted(gone.items())]
@@ -150,6 +151,11 @@ class Store:
             return [], self._lease_s / 3
         return [(id_, claims, locked_by) for id_, claims, locked_by in found], 0.0
 
+    async def still_expired(self, ids: Sequence[int]) -> list[Token]:
+        """Returns the claims of those of these jobs whose lease is expired and whose row is not locked."""
+        [found] = await self._database.transact(("still_expired", {"ids": list(ids)})) if ids else [[]]
+        return [(id_, claims, locked_by) for id_, claims, locked_by in found]
+
     async def reclaim(self, destinations: Sequence[Destination], expired: Collection[Token]) -> list[Reclaimed]:
         """Reclaims the jobs of these claims if their leases are still expired. Locked jobs are left as they are."""
         policy = {**rows.policy_parameters(destinations), "lease_s": self._lease_s}
@@ -174,13 +180,17 @@ class Store:
         destination, entity_key = after
         parameters = {"after_destination": destination, "after_entity_key": entity_key, "limit": limit}
         [found] = await self._database.transact(("stranded", parameters))
+        repaired = await self.repair([(row.destination, row.entity_key) for row in found if row.stranded])
+        return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
+
+    async def repair(self, stranded: Sequence[lanes.Lane]) -> list[lanes.Lane]:
+        """Unblocks those of these lanes that are still stranded, and returns them."""
 
         async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
             async with self._database.transaction(patient=patient) as transaction:
                 return sorted(await lanes.unblock(transaction, some))
 
-        repaired = await bisect([(row.destination, row.entity_key) for row in found if row.stranded], unblock)
-        return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
+        return await bisect(stranded, unblock)
 
     async def report_blocked(
         self, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int

@@ -131,13 +131,17 @@ def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
     }
 
 
-def lane_parameters(lanes: Mapping[tuple[str, str], bool]) -> Parameters:
-    """Returns lanes for settle_lanes.sql, sorted, each with whether its next job may start here."""
+def lane_parameters(lanes: Mapping[tuple[str, str], bool], *, settled: bool = False) -> Parameters:
+    """Returns lanes for settle_lanes.sql, sorted, each with whether its next job may start here.
+
+    `settled` says that the statement follows a settle of their running jobs.
+    """
     ordered = sorted(lanes.items())
     return {
         "destinations": [destination for (destination, _), _ in ordered],
         "entity_keys": [entity_key for (_, entity_key), _ in ordered],
         "chains": [chain for _, chain in ordered],
+        "settled": settled,
     }
 
 

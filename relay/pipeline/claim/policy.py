@@ -101,15 +101,17 @@ class ClaimPolicy:
         """The seconds that must pass before the scout polls again; 0 if it may poll now."""
         return self._polls.allowed_in_s(self._clock())
 
-    def on_polled(self, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float) -> float:
+    def on_polled(
+        self, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool = False
+    ) -> float:
         """Claims for the destinations in which the scout found due jobs; returns the seconds until its next poll.
 
         `first_due` has the first due row of each range. The next scheduled job becomes due in `next_due_s` seconds, and
-        the scout's query took `took_s` seconds.
+        the scout's query took `took_s` seconds. If it was `marked`, vacuum is held back, and claims use marks too.
         """
         now_s = self._clock()
-        pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s)
-        self._slowness.scouted(now_s, took_s=took_s, pause_s=pause_s)
+        pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
+        self._slowness.scouted(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
         for due in first_due:
             # The scout also finds the jobs of destinations that only other replicas serve.
             schedule = self._schedules.get(due.destination)

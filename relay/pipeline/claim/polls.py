@@ -8,6 +8,8 @@ from relay.pipeline.claim.flag import IdleFlag
 from relay.rules.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.05
+# A poll from marks reads pg_locks, which briefly stops the server's lock manager.
+_SHORTEST_MARKED_PAUSE_S = 0.25
 
 
 class Polls:
@@ -33,13 +35,19 @@ class Polls:
         """The seconds that must pass before the next poll, however often the scout is woken."""
         return max(0.0, self._earliest_s - now_s)
 
-    def record(self, now_s: float, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float) -> float:
-        """Records a poll that has just returned; returns the seconds until the next one."""
+    def record(
+        self, now_s: float, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool
+    ) -> float:
+        """Records a poll that has just returned; returns the seconds until the next one.
+
+        While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`.
+        """
         if first_due and first_due != self._first_due:
             self._pause_s = 0.0
         self._first_due = first_due
-        self._pause_s = min(self._longest_s(now_s), max(_SHORTEST_PAUSE_S, 2 * self._pause_s))
-        shortest_s = max(_SHORTEST_PAUSE_S, self._cooldown.after(took_s))
+        longest_s = min(self._longest_s(now_s), self._poll_s) if marked else self._longest_s(now_s)
+        self._pause_s = min(longest_s, max(_SHORTEST_PAUSE_S, 2 * self._pause_s))
+        shortest_s = max(_SHORTEST_MARKED_PAUSE_S if marked else _SHORTEST_PAUSE_S, self._cooldown.after(took_s))
         self._earliest_s = now_s + shortest_s
         return max(shortest_s, min(next_due_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
 

@@ -129,7 +129,10 @@ class Search:
         if read_up_to - EARLIEST < overlap:
             return START
         start = Cursor(read_up_to - overlap)
-        return min(first_due or start, start)
+        start = min(first_due or start, start)
+        # The jobs of a backlog may all have one `run_at`, so that the overlap would include every dead entry.
+        front = self._backlog.get(key, START)
+        return start if front == START else max(front, start)
 
     def _rows(self, capacity: Capacity, *, retries: bool) -> int:
         """How many rows of a range to read: none of retries if no retry may start."""

@@ -50,7 +50,7 @@ def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
 def settle_lanes() -> tuple[bytes, dict[str, object]]:
     """Returns its second statement, for the lane (billing, order-1), without chaining."""
     return SQL["settle_lanes"], {
-        "destinations": ["billing"], "entity_keys": ["order-1"], "chains": [False],
+        "destinations": ["billing"], "entity_keys": ["order-1"], "chains": [False], "settled": False,
         "locked_by": "r1-0badcafe", "lease_s": 60.0,
     }  # fmt: skip
 

@@ -28,7 +28,7 @@ UPDATE outbox.job
  WHERE id <= 9890
 """
 STATEMENTS: dict[str, Parameters] = {
-    "status": {"cap": 50, "running": False},
+    "status": {"cap": 50, "running": False, "marked": False},
     "expired_leases": {"destinations": ["shop"], "limit": 200},
 }
 

@@ -28,6 +28,10 @@ SCAN: Parameters = {
     "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "width": 64,
 }  # fmt: skip
 MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
+LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None}
+EARLIER: Parameters = {
+    "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
+}  # fmt: skip
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
@@ -185,10 +189,8 @@ CASES = {
     "old_dead": given("old_dead", {"age_s": 0.0, "limit": 10}),
     "retain_dead": Case("retain_dead", dead_letters, WRITES),
     # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
-    "status": given("status", {"cap": 10, "running": True}, extra=2_000),
-    "lanes": given(
-        "lanes", {"destinations": list(DESTINATIONS), "walk": 16, "show": 10, "cap": 10, "retired": True}, extra=100
-    ),
+    "status": given("status", {"cap": 10, "running": True, "marked": False}, extra=2_000),
+    "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
     "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
     "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
@@ -210,9 +212,13 @@ CASES = {
     "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
     "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
     "sample": given("sample", {}),
-    "sampled lanes": given(
-        "lanes", {"destinations": list(DESTINATIONS), "walk": 16, "show": None, "cap": 2, "retired": False}, extra=100
-    ),
+    "sampled lanes": given("lanes", {**LANES, "show": None, "cap": 2, "retired": False}, extra=100),
+    "era": given("era", {}),
+    "first_pending": given("first_pending", {"served": list(DESTINATIONS), "since_s": 0.0, **EARLIER}, extra=120),
+    "unfinished": Case("unfinished", lambda planner: {**one_of_each(planner), "after": 2**40, "limit": 64}),
+    "unfinished, new ones": given("unfinished", {"ids": [], "after": 0, "limit": 10}),
+    "unfinished_ids": given("unfinished_ids", {"limit": 10}),
+    "still_expired": Case("still_expired", expired),
 }
 every_case = pytest.mark.parametrize("name", CASES)
 

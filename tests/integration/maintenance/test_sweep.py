@@ -37,10 +37,14 @@ class Harness:
             store,
             {name: webhook(name, on_dead="skip", max_attempts=1) for name in names},
             lambda: RetentionSection(sweep_s=SWEEP_S, batch=batch),
+            from_mark=self._from_mark,
             wake=self.woken.append,
             on_reclaimed=self._on_reclaimed,
             rng=random.Random(1),
         )
+
+    async def _from_mark(self) -> None:
+        """Vacuum is not held back."""
 
     def _on_reclaimed(self, reclaimed: Sequence[Reclaimed]) -> None:
         self.reclaimed += [job.id for job in reclaimed]

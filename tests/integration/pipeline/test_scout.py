@@ -5,12 +5,19 @@ import math
 
 import psycopg
 
+from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.fronts import Fronts
 from relay.pipeline.claim.scout import Scout
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert, insert_retries
 from tests.unit.pipeline.policy import Surroundings
+
+
+def scout_of(store: Store, connections: Database, replica: Surroundings, *, held_rows: int = 0) -> Scout:
+    """The scout of a replica that serves `shop`, while vacuum is kept from removing so many dead rows."""
+    return Scout(store, replica.policy, fronts=Fronts(connections, ["shop"]), held_rows=lambda: held_rows)
 
 
 async def first_due(store: Store) -> list[tuple[str, int, bool, int]]:
@@ -48,16 +55,20 @@ async def test_it_ignores_later_jobs_and_paused_destinations(store: Store, conne
     assert await first_due(store) == []
 
 
-async def test_a_due_job_ends_the_rest_of_its_destination(store: Store, connection: Connection) -> None:
+async def test_a_due_job_ends_the_rest_of_its_destination(
+    store: Store, connections: Database, connection: Connection
+) -> None:
     replica = Surroundings()
     replica.announce()
     assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
     await insert(connection, 1)
-    await Scout(store, replica.policy).step()
+    await scout_of(store, connections, replica).step()
     assert (replica.policy.next_claim_in_s(), replica.woken) == (0.0, {"claim": 1})
 
 
-async def test_it_waits_for_the_next_job_that_becomes_due(store: Store, connection: Connection) -> None:
+async def test_it_waits_for_the_next_job_that_becomes_due(
+    store: Store, connections: Database, connection: Connection
+) -> None:
     replica = Surroundings(poll_s=600.0)
     replica.announce()
     for _ in range(15):  # until the pause is the longest
@@ -67,12 +78,12 @@ async def test_it_waits_for_the_next_job_that_becomes_due(store: Store, connecti
         "INSERT INTO outbox.job (topic, destination, payload, run_at)"
         " SELECT 't', 'shop', '{}', now() + n * interval '200 s' FROM generate_series(1, 3) n"
     )
-    assert 100.0 < await Scout(store, replica.policy).step() < 200.0
+    assert 100.0 < await scout_of(store, connections, replica).step() < 200.0
 
 
-async def test_it_does_not_poll_again_within_50_ms(store: Store, connection: Connection) -> None:
+async def test_it_does_not_poll_again_within_50_ms(store: Store, connections: Database, connection: Connection) -> None:
     replica = Surroundings()
-    scout = Scout(store, replica.policy)
+    scout = scout_of(store, connections, replica)
     await scout.step()
     async with connection.transaction():
         # A poll would wait for this lock.
@@ -80,13 +91,13 @@ async def test_it_does_not_poll_again_within_50_ms(store: Store, connection: Con
         assert await scout.step() == replica.policy.poll_allowed_in_s() > 0.0
 
 
-async def test_it_tells_the_policy_how_long_a_poll_took(store: Store, database: str) -> None:
+async def test_it_tells_the_policy_how_long_a_poll_took(store: Store, connections: Database, database: str) -> None:
     replica = Surroundings()
     # The pause is twenty times the shorter of the last two polls.
     replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=60.0) + 1.0
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
-        poll = asyncio.create_task(Scout(store, replica.policy).step())
+        poll = asyncio.create_task(scout_of(store, connections, replica).step())
         while (await (await other.execute("SELECT count(*) FROM pg_locks WHERE NOT granted")).fetchone()) == (0,):
             pass
         await other.execute("SELECT pg_sleep(0.05)")

@@ -99,9 +99,16 @@ def test_a_claim_under_way_keeps_the_row_found_by_the_scout() -> None:
 
 def test_a_row_that_the_next_claim_reads_anyway_changes_nothing() -> None:
     search = Search()
-    record(search, 8)
+    record(search, 4, full=False)
     include(search, Cursor(NOW, 3))
     assert next_range(search, 1).after == SHORTLY_BEFORE
+
+
+def test_slow_claims_from_a_backlog_start_no_earlier_than_the_scouts_row() -> None:
+    search = Search()
+    record(search, 8)
+    include(search, Cursor(NOW, 3))
+    assert [next_range(search, 1).after for _ in range(2)] == [Cursor(NOW, 3)] * 2
 
 
 def test_the_first_slow_claim_starts_at_the_scouts_row() -> None:

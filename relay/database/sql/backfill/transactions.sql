@@ -1,7 +1,8 @@
 -- Every open transaction of this database, prepared ones included, except our own; and whose it is.
 --
 -- locks   none.
-SELECT l.virtualtransaction AS id, format('pid %%s, user %%s, %%s', a.pid, a.usename, a.application_name) AS session
+SELECT l.virtualtransaction AS id, format('pid %%s, user %%s, %%s', a.pid, a.usename, a.application_name) AS session,
+       false AS prepared
   FROM pg_locks l
   JOIN pg_stat_activity a ON a.pid = l.pid
  WHERE l.locktype = 'virtualxid' AND l.mode = 'ExclusiveLock' AND l.granted
@@ -9,4 +10,6 @@ SELECT l.virtualtransaction AS id, format('pid %%s, user %%s, %%s', a.pid, a.use
    AND a.usesysid IS NOT NULL -- background processes insert no jobs
    AND l.pid <> pg_backend_pid()
  UNION ALL
-SELECT p.transaction::text, 'prepared transaction ' || p.gid FROM pg_prepared_xacts p WHERE p.database = current_database()
+SELECT p.transaction::text, 'prepared transaction ' || p.gid, true
+  FROM pg_prepared_xacts p
+ WHERE p.database = current_database()

@@ -69,29 +69,48 @@ due AS MATERIALIZED (
 ),
 lane AS MATERIALIZED (
     SELECT d.destination, d.entity_key, min(d.ordinal) AS ordinal, min(d.free) AS free,
-           min(d.retries_free) AS retries_free, min(d.max_bytes) AS max_bytes
+           min(d.retries_free) AS retries_free, min(d.max_bytes) AS max_bytes,
+           count(*) AS due_rows, min(d.id) AS due_id
       FROM due d
      WHERE d.entity_key IS NOT NULL
      GROUP BY d.destination, d.entity_key
 ),
 holder AS MATERIALIZED (
-    SELECT l.*, coalesce(r.id, h.id) AS id, r.id IS NOT NULL AS was_running
+    -- While vacuum is held back, a look-up passes a dead entry for each earlier job of the lane, unless it starts at the
+    -- lane's end and finds a row there. So the first two read backwards, and each runs only if it is needed.
+    --
+    -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey, and any planner would
+    -- ignore the direction. Without both bounds, PostgreSQL would compare every further entry of the index page.
+    SELECT l.*, r.id IS NOT NULL AS was_running,
+           coalesce(sole.id, r.id,
+                    (SELECT j.id
+                       FROM outbox.job j
+                      WHERE j.holds_lane AND j.destination = l.destination
+                        AND j.entity_key BETWEEN l.entity_key AND l.entity_key
+                      ORDER BY j.destination, j.entity_key, j.id
+                      LIMIT 1)) AS id
       FROM lane l
       LEFT JOIN LATERAL (
+           -- The due row, if the lane has no other job. With AND instead of CASE, the look-up would come first.
+           SELECT l.due_id AS id
+            WHERE CASE WHEN l.due_rows > 1 THEN false
+                       ELSE (SELECT j.id
+                               FROM outbox.job j
+                              WHERE j.holds_lane AND j.destination = l.destination
+                                AND j.entity_key BETWEEN l.entity_key AND l.entity_key AND j.id <> l.due_id
+                              ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC
+                              LIMIT 1) IS NULL END
+            LIMIT 1
+           ) sole ON true
+      LEFT JOIN LATERAL (
            SELECT j.id
              FROM outbox.job j
-            WHERE j.status = 'running' AND j.destination = l.destination AND j.entity_key = l.entity_key
+            WHERE sole.id IS NULL
+              AND j.status = 'running' AND j.destination = l.destination
+              AND j.entity_key BETWEEN l.entity_key AND l.entity_key
+            ORDER BY j.destination DESC, j.entity_key DESC
             LIMIT 1
            ) r ON true
-      LEFT JOIN LATERAL (
-           -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey. Without an
-           -- upper bound, PostgreSQL would compare every later entry of the index page.
-           SELECT j.id
-             FROM outbox.job j
-            WHERE j.holds_lane AND j.destination = l.destination AND j.entity_key BETWEEN l.entity_key AND l.entity_key
-            ORDER BY j.destination, j.entity_key, j.id
-            LIMIT 1
-           ) h ON true
 ),
 locked_holder AS MATERIALIZED (
     -- The lock returns the row as it is now, not as it is in the snapshot. A job that was the holder because it ran is

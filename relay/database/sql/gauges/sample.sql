@@ -1,7 +1,7 @@
--- The latest sample and its age. No row before the first.
+-- The latest sample, its age and its mark. No row before the first.
 --
 -- Runs after sample_lock.sql as a statement of its own, so that it sees what the previous owner of the lock committed.
 --
 -- locks   none.
 -- index   none: at most one row.
-SELECT extract(epoch FROM now() - s.taken_at)::float8 AS age_s, s.gauges FROM outbox.sample s
+SELECT extract(epoch FROM now() - s.taken_at)::float8 AS age_s, s.gauges, s.mark FROM outbox.sample s

@@ -7,7 +7,7 @@ WITH deleted AS (
      USING (VALUES ('minute', interval '2 h'), ('hour', interval '8 d')) AS k (step, age)
      WHERE t.step = k.step AND t.at < now() - k.age
 )
-INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges)
-VALUES (true, now(), %(locked_by)s, %(gauges)s)
+INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges, mark)
+VALUES (true, now(), %(locked_by)s, %(gauges)s, %(mark)s::jsonb)
     ON CONFLICT (latest) DO UPDATE
-       SET taken_at = excluded.taken_at, taken_by = excluded.taken_by, gauges = excluded.gauges
+       SET taken_at = excluded.taken_at, taken_by = excluded.taken_by, gauges = excluded.gauges, mark = excluded.mark

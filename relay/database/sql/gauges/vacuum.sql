@@ -1,23 +1,44 @@
--- What keeps vacuum from removing dead rows, for how long, and how many dead rows the job table has.
+-- What keeps vacuum from removing dead rows, for how long, and how many dead rows the job table has. Returns one row.
 --
 -- `held_s` is the age of the oldest transaction, including prepared ones. `held_transactions` is the number of
--- transactions since vacuum's horizon, which a replication slot can hold back too. Without membership in
--- pg_read_all_stats or pg_monitor, a role does not see other users' sessions here, but it sees all slots and prepared
--- transactions. A standby with hot_standby_feedback and no slot appears as its walsender. A running VACUUM holds back
+-- transactions since vacuum's horizon, which a slot or a standby can hold back too. `kind` and `name` say who holds the
+-- horizon. The holder is `lasting` if the horizon is older than the latest sample, which rules out short transactions.
+--
+-- A snapshot holds back the vacuum of its own database. A transaction that has written holds back all databases, since
+-- every new snapshot must treat it as open. These snapshots have the same horizon, so the writer is named before them.
+-- A standby with hot_standby_feedback and no slot appears as a session without a database. A running VACUUM holds back
 -- no other.
+--
+-- Every role sees the horizons, users and application names of all sessions. To see when other users' transactions
+-- began, it must be a member of pg_read_all_stats or pg_monitor.
 --
 -- locks   none.
 -- index   none: one row for each connection, slot and prepared transaction.
-SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.since)), 0)::float8 AS held_s,
-       coalesce(max(age(h.horizon)), 0)::integer AS held_transactions,
-       pg_stat_get_dead_tuples('outbox.job'::regclass) AS dead_tuples
-  FROM (SELECT a.xact_start AS since, a.backend_xmin AS horizon
-          FROM pg_stat_activity a
-         WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
-           AND (a.datname = current_database() OR a.backend_type = 'walsender')
-           AND NOT EXISTS (SELECT FROM pg_stat_progress_vacuum v WHERE v.pid = a.pid)
-         UNION ALL
-        SELECT p.prepared, p.transaction FROM pg_prepared_xacts p WHERE p.database = current_database()
-         UNION ALL
-        SELECT NULL, s.xmin FROM pg_replication_slots s WHERE s.xmin IS NOT NULL
-       ) h
+WITH holder AS MATERIALIZED (
+    SELECT CASE WHEN a.datid IS NULL THEN 'standby' ELSE 'session' END AS kind, a.pid::text AS name,
+           a.usename::text AS role, a.application_name AS application, a.xact_start AS since,
+           greatest(age(a.backend_xmin), age(a.backend_xid)) AS transactions, age(a.backend_xid) AS written
+      FROM pg_stat_activity a
+     WHERE a.pid <> pg_backend_pid()
+       AND CASE WHEN a.datname = current_database() THEN a.backend_xmin IS NOT NULL OR a.backend_xid IS NOT NULL
+                WHEN a.datid IS NULL THEN a.backend_xmin IS NOT NULL AND a.usesysid IS NOT NULL
+                ELSE a.backend_xid IS NOT NULL AND a.usesysid IS NOT NULL END
+       AND NOT EXISTS (SELECT FROM pg_stat_progress_vacuum v WHERE v.pid = a.pid)
+     UNION ALL
+    SELECT 'prepared', p.gid, p.owner::text, NULL, p.prepared, age(p.transaction), age(p.transaction)
+      FROM pg_prepared_xacts p
+     UNION ALL
+    SELECT 'slot', s.slot_name::text, NULL, NULL, NULL, age(s.xmin), NULL
+      FROM pg_replication_slots s
+     WHERE s.xmin IS NOT NULL
+)
+SELECT coalesce(extract(epoch FROM clock_timestamp() - a.since), 0)::float8 AS held_s,
+       coalesce(h.transactions, 0) AS held_transactions,
+       pg_stat_get_dead_tuples('outbox.job'::regclass) AS dead_rows,
+       coalesce(h.transactions >= (SELECT age(s.xmin) FROM outbox.sample s), false) AS lasting,
+       h.kind, h.name, h.role, h.application
+  FROM (SELECT min(k.since) AS since FROM holder k) a
+  LEFT JOIN (SELECT k.*
+               FROM holder k
+              ORDER BY k.transactions DESC, k.written DESC NULLS LAST, k.since, k.name
+              LIMIT 1) h ON true

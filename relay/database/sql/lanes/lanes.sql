@@ -5,6 +5,9 @@
 -- holder remain, and the oldest `show` of them are returned, or all if that is null. Jobs behind a holder are counted up to
 -- `cap`. Only with `retired`, that is a reason of its own.
 --
+-- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark gives the id of each lane's
+-- first job in `first_ids`, which replaces the walk.
+--
 -- locks   none.
 -- index   job_lane, one step per lane; job_standing; job_running for holders that run out of order; job_pkey;
 --         destination_pkey.
@@ -19,6 +22,7 @@ WITH RECURSIVE step AS (
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) n
+     WHERE %(first_ids)s::bigint[] IS NULL
      UNION ALL
     SELECT s.number + 1, n.destination, n.entity_key, n.id
       FROM step s
@@ -36,6 +40,15 @@ lane AS MATERIALIZED (
     -- A lane that was found both ways keeps the lower id.
     SELECT DISTINCT ON (f.destination, f.entity_key) f.destination, f.entity_key, f.id
       FROM (SELECT s.destination, s.entity_key, s.id FROM step s
+             UNION ALL
+            SELECT g.destination, g.entity_key, g.id
+              FROM unnest(%(first_ids)s::bigint[]) AS i (id)
+             CROSS JOIN LATERAL (
+                   SELECT j.destination, j.entity_key, j.id
+                     FROM outbox.job j
+                    WHERE j.id = i.id AND j.holds_lane IS TRUE
+                    LIMIT 1
+                   ) g
              UNION ALL
             SELECT d.destination, d.entity_key, d.id
               FROM unnest(%(destinations)s::text[]) AS p (destination)

@@ -4,6 +4,12 @@
 -- Always a separate statement after the one that changed the holder, in the same transaction. It needs a snapshot that
 -- is newer than that row lock. Otherwise it could miss a job that a claim blocked meanwhile, and strand it.
 --
+-- A lane stays as it is while one of its jobs runs. With `settled`, the statement does not look for such a job: the
+-- settle has just ended it, and the look-up would pass the lane's dead entries once more. If the settle was fenced out,
+-- a job may run nevertheless. That job is the lane's lowest and is not changed, unless a lower id was committed late.
+-- The lower job then becomes due, and the next claim blocks it again; or job_running refuses its start, and the caller
+-- tries again without `chain`.
+--
 -- locks   the new holder. It waits for a blocked one, which a claim may hold for a moment, since no other statement
 --         would unblock it. After the wait the row's status is checked again.
 -- index   job_running and job_lane for the holder, then job_pkey.
@@ -28,9 +34,11 @@ holder AS MATERIALIZED (
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) h
-     WHERE NOT EXISTS (SELECT
-                         FROM outbox.job r
-                        WHERE r.status = 'running' AND r.destination = l.destination AND r.entity_key = l.entity_key)
+     WHERE %(settled)s::boolean
+        OR (SELECT r.id
+              FROM outbox.job r
+             WHERE r.status = 'running' AND r.destination = l.destination AND r.entity_key = l.entity_key
+             LIMIT 1) IS NULL
 ),
 batch AS MATERIALIZED (
     SELECT ARRAY(SELECT h.id FROM holder h) AS ids, ARRAY(SELECT h.id FROM holder h WHERE h.chain) AS chain_ids

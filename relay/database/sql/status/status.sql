@@ -9,7 +9,9 @@
 --
 -- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
 -- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
--- and unregistered destinations, and returns 0 for the others.
+-- and unregistered destinations, and returns 0 for the others. A caller that knows the unfinished jobs from a mark sets
+-- `marked`. The statement then counts no pending, running or blocked job, and passes no dead entry of a registered
+-- destination.
 --
 -- locks   none.
 -- index   one each: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Unregistered names are found by
@@ -77,7 +79,8 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
                WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
                  AND (k.attempts > 0) = kind.retries
                ORDER BY k.run_at, k.id
-               LIMIT 1) j) first
+               LIMIT 1) j
+        WHERE NOT %(marked)s::boolean) first
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs, max(now() - coalesce(c.scheduled_at, c.created_at)) AS oldest_age
          FROM (SELECT j.scheduled_at, j.created_at
@@ -105,14 +108,14 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
        SELECT count(*) AS jobs
          FROM (SELECT
                  FROM outbox.job j
-                WHERE j.status = 'running' AND j.destination = n.name
+                WHERE j.status = 'running' AND j.destination = n.name AND NOT %(marked)s::boolean
                   AND (%(running)s::boolean OR d.name IS NULL OR d.retired_at IS NOT NULL)
                 LIMIT %(cap)s) c) running
  CROSS JOIN LATERAL (
        SELECT count(*) FILTER (WHERE c.status = 'blocked') AS blocked, count(*) = %(cap)s AS more
          FROM (SELECT j.status
                  FROM outbox.job j
-                WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination = n.name
+                WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination = n.name AND NOT %(marked)s::boolean
                 ORDER BY j.destination, j.entity_key, j.id
                 LIMIT %(cap)s) c) lanes
  CROSS JOIN LATERAL (

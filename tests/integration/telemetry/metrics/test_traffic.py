@@ -95,7 +95,7 @@ async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: C
         ("traffic", {"step": "minute", "steps": 60, "destination": None}),
         ("traffic", {"step": "hour", "steps": 168, "destination": "billing"}),
         ("traffic_recent", {}),
-        ("sample_write", {"locked_by": "a", "gauges": "[]"}),
+        ("sample_write", {"locked_by": "a", "gauges": "[]", "mark": None}),
     ],
 )
 def test_traffic_is_read_by_its_index(migrated: str, statement: str, parameters: dict[str, object]) -> None:

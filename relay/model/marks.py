@@ -1,0 +1,52 @@
+"""The values with which a reader skips dead index entries while vacuum is held back; see `relay.rules.marks`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from relay.model.claim import FirstDue
+
+
+class Look(NamedTuple):
+    """What a reader learns just before it reads jobs: the database's time, its era (era.sql), and who may write.
+
+    `transactions` has the open transactions, each with whether it is prepared.
+    """
+
+    at_s: float
+    era: str | None
+    transactions: Mapping[str, bool]
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """How far a reader has come. A position is a `run_at` in seconds since the epoch, or a job id.
+
+    Transactions that begin later write behind `position`. `open` has those that were open already, each with a position
+    from before it began, or None if none is known. `ids` are the jobs that were unfinished, if the reader keeps them.
+    """
+
+    at_s: float
+    era: str | None
+    position: float
+    open: Mapping[str, float | None]
+    ids: Sequence[int] | None = None
+
+
+class FirstPending(NamedTuple):
+    """The first pending row of a range, and the seconds until it is due: 0 or less if it is."""
+
+    row: FirstDue
+    due_in_s: float
+    paused: bool
+
+
+class Unfinished(NamedTuple):
+    """A job that waits, runs or blocks its lane. `expired` refers to its lease; `due_for_s` is None unless due."""
+
+    id: int
+    destination: str
+    entity_key: str | None
+    status: str
+    expired: bool
+    due_for_s: float | None

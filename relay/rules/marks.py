@@ -1,0 +1,61 @@
+"""Where a reader may continue, so that it skips the dead index entries in front and still finds every late commit.
+
+A transaction takes the `run_at` and the id of its jobs before it commits, so they can appear behind rows that were read
+already. The reader therefore notes the open transactions. When one has ended, it goes back to where that one began.
+
+Marks only find work. No mark decides which job of a lane starts.
+"""
+
+import math
+
+from relay.model.marks import Look, Mark
+
+#: From so many dead rows on, a mark saves more than it costs.
+DEAD_ROWS = 10_000
+# An older mark was left behind, and its reader would have to read all jobs since.
+_VALID_S = 300.0
+_FULL_PASS_FACTOR = 200
+_FULL_PASS_AT_LEAST_S = 60.0
+
+
+def start(mark: Mark | None, look: Look) -> float | None:
+    """Returns the position after which rows may have appeared since the mark was set; None if that is anywhere."""
+    if mark is None or look.era is None or look.era != mark.era or not 0 <= look.at_s - mark.at_s <= _VALID_S:
+        return None
+    ended = [began for name, began in mark.open.items() if name not in look.transactions]
+    if None in ended:
+        return None
+    return min([mark.position, *(began for began in ended if began is not None)])
+
+
+def moved(mark: Mark | None, look: Look, position: float) -> Mark:
+    """Returns the mark after a read that followed `look`. `position` must have been taken before `look`."""
+    if mark is None or position < mark.position:
+        return Mark(look.at_s, look.era, position, dict.fromkeys(look.transactions))
+    # PREPARE TRANSACTION changes a transaction's name, so a newly prepared one may be any of those that seem to have
+    # ended.
+    renamed = start(mark, look)
+    began = {
+        name: mark.open.get(name, renamed if prepared else mark.position)
+        for name, prepared in look.transactions.items()
+    }
+    return Mark(look.at_s, look.era, position, began)
+
+
+class FullPasses:
+    """When a reader ignores its mark, to find rows that were changed by hand. `now_s` is any monotonic clock.
+
+    The pause is 200 times as long as the last pass, and at least a minute. So full passes take half a percent of the
+    time, however many dead entries there are.
+    """
+
+    def __init__(self) -> None:
+        self._next_s = -math.inf
+
+    def is_due(self, now_s: float) -> bool:
+        """Whether the next read is a full pass."""
+        return now_s >= self._next_s
+
+    def record(self, now_s: float, *, took_s: float) -> None:
+        """Records a full pass that has just ended, or failed."""
+        self._next_s = now_s + max(_FULL_PASS_AT_LEAST_S, _FULL_PASS_FACTOR * took_s)

@@ -1,0 +1,72 @@
+"""What the sweep and the reports derive from a list of all unfinished jobs, where they would otherwise read indexes."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from relay.model.marks import Unfinished
+
+
+class Counts(NamedTuple):
+    """The unfinished jobs of one destination, as in status.sql."""
+
+    due: int
+    oldest_due_age_s: float | None
+    later: int
+    running: int
+    blocked: int
+    blocked_more: bool
+
+
+def counts(jobs: Iterable[Unfinished], *, cap: int) -> dict[str, Counts]:
+    """Returns the counts of each destination that has such jobs. A count stops at `cap`."""
+    found = {}
+    for name, own in _by_destination(jobs).items():
+        ages_s = [job.due_for_s for job in own if job.due_for_s is not None]
+        statuses = [job.status for job in own]
+        found[name] = Counts(
+            due=min(cap, len(ages_s)),
+            oldest_due_age_s=max(ages_s, default=None),
+            later=min(cap, statuses.count("pending") - len(ages_s)),
+            running=min(cap, statuses.count("running")),
+            blocked=min(cap, statuses.count("blocked")),
+            blocked_more=statuses.count("blocked") >= cap,
+        )
+    return found
+
+
+def followed(jobs: Iterable[Unfinished], *, limit: int) -> list[int]:
+    """Returns the lowest id of each lane that has several jobs; for each destination the `limit` lowest of them."""
+    firsts = _by_destination(first for first, *others in _lanes(jobs).values() if others)
+    return [job.id for own in firsts.values() for job in own[:limit]]
+
+
+def stranded(jobs: Iterable[Unfinished]) -> list[tuple[str, str]]:
+    """Returns the lanes whose first job is blocked although none of their jobs runs."""
+    return [
+        lane
+        for lane, own in _lanes(jobs).items()
+        if own[0].status == "blocked" and all(job.status != "running" for job in own)
+    ]
+
+
+def expired(jobs: Iterable[Unfinished], destinations: Iterable[str], *, limit: int) -> list[int]:
+    """Returns the ids of the jobs whose lease has expired, at most `limit` for each of these destinations."""
+    found = _by_destination(job for job in jobs if job.expired)
+    return [job.id for name in destinations for job in found.get(name, [])[:limit]]
+
+
+def _by_destination(jobs: Iterable[Unfinished]) -> dict[str, list[Unfinished]]:
+    found = defaultdict(list)
+    for job in jobs:
+        found[job.destination].append(job)
+    return found
+
+
+def _lanes(jobs: Iterable[Unfinished]) -> dict[tuple[str, str], list[Unfinished]]:
+    """Returns the jobs of each lane in the order of their ids, and the lanes in the order of their first jobs."""
+    found = defaultdict(list)
+    for job in sorted(jobs, key=lambda job: job.id):
+        if job.entity_key is not None:
+            found[job.destination, job.entity_key].append(job)
+    return found

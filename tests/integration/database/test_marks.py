@@ -1,0 +1,229 @@
+"""Readers that continue from a mark find what appears behind it, and report what the indexes would."""
+
+import math
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from relay.config.sections import RetentionSection
+from relay.database.connection.pool import Database
+from relay.database.store import marks
+from relay.database.store.clock import Clock
+from relay.database.store.jobs import Store
+from relay.maintenance import gauges, sweep
+from relay.maintenance.gauges import Sampler
+from relay.maintenance.marker import Marker
+from relay.maintenance.sweep import Sweeper
+from relay.model.marks import Mark
+from relay.operator.status import Status, status
+from relay.pipeline.claim import fronts as fronts_module
+from relay.pipeline.claim.fronts import Fronts
+from relay.rules import marks as rules
+from relay.telemetry.tally import Tally
+from tests.conftest import Connection
+from tests.integration.database.jobs import Jobs, claim, dead, done, retry, webhook
+
+AN_HOUR_AGO = sql.SQL("now() - interval '1 h'")
+OPERATION = "INSERT INTO outbox.operation (actor, verb) VALUES ('test', 'redrive')"
+REDRIVE = "status = 'pending', holds_lane = true, finished_at = NULL, locked_by = NULL"
+Move = Callable[[], Awaitable[list[int] | None]]
+
+
+@pytest.fixture(autouse=True)
+def _no_margin_and_no_full_pass_hides_a_miss(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fronts_module, "_MARGIN_S", 0.0)
+    monkeypatch.setattr(rules, "_FULL_PASS_AT_LEAST_S", math.inf)
+
+
+@pytest.fixture
+async def pool(open_database: Callable[..., Awaitable[Database]]) -> Database:
+    """The connections of a replica."""
+    return await open_database()
+
+
+@pytest.fixture
+async def producer(database: str) -> AsyncIterator[Connection]:
+    """A session of another user than the replica's, whose transaction stays open until the test commits."""
+    async with await psycopg.AsyncConnection.connect(database) as connection:
+        yield connection
+
+
+@pytest.fixture
+def move(pool: Database) -> Move:
+    """Moves one mark, as each sample does. Returns the ids of the unfinished jobs."""
+    marker, last = Marker(), list[Mark | None]([None])
+
+    async def move_() -> list[int] | None:
+        async with pool.transaction() as transaction:
+            last[0], found = await marker.move(transaction, last[0])
+        return None if found is None else sorted(job.id for job in found)
+
+    return move_
+
+
+@pytest.fixture
+async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.MonkeyPatch) -> Sampler:
+    """A sampler that has left a mark, since `producer` holds a snapshot."""
+    monkeypatch.setattr(gauges, "DEAD_ROWS", 0)
+    await producer.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+    await producer.execute("SELECT 1")
+    one = Sampler(pool, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
+    monkeypatch.setattr("relay.rules.cooldown._FACTOR", 0)
+    for _ in range(3):
+        await one.step()
+    assert one.mark is not None
+    return one
+
+
+async def first_ids(fronts: Fronts) -> list[int]:
+    """Polls, and returns the id of each range's first due job."""
+    found, _ = await fronts.first_due()
+    return [each.before.id + 1 for each in found]
+
+
+async def test_the_scout_finds_a_job_that_commits_behind_its_mark(
+    pool: Database, producer: Connection, store: Store, jobs: Jobs
+) -> None:
+    fronts = Fronts(pool, ["a"])
+    await first_ids(fronts)
+    await producer.execute("SELECT 1")
+    for _ in range(3):
+        await jobs.add()
+        await store.settle([done(job) for job in await claim(store)])
+        assert await first_ids(fronts) == []
+    # Its `run_at` is the start of the transaction, which had not written anything at any poll.
+    late = await Jobs(producer).add()
+    await producer.commit()
+    assert await first_ids(fronts) == [late]
+
+
+async def test_the_scout_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
+    fronts, id_ = Fronts(pool, ["a"]), await jobs.add()
+    await store.settle([retry(job, 3600) for job in await claim(store)])
+    found, next_due_s = await fronts.first_due()
+    assert (found, 3000 < next_due_s <= 3600) == ([], True)
+    await jobs.change(id_, "run_at = now()")
+    assert await first_ids(fronts) == [id_]
+
+
+async def test_the_scout_keeps_the_old_jobs_of_a_paused_destination(pool: Database, jobs: Jobs) -> None:
+    fronts, id_ = Fronts(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
+    await jobs.connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
+    )
+    assert [await first_ids(fronts) for _ in range(3)] == [[], [], []]
+    await jobs.connection.execute("UPDATE outbox.destination SET paused_at = NULL, paused_why = NULL")
+    assert await first_ids(fronts) == [id_]
+
+
+async def test_the_scout_finds_the_old_jobs_of_a_new_destination(pool: Database, jobs: Jobs) -> None:
+    served = ["a"]
+    fronts, id_ = Fronts(pool, served), await jobs.add(None, "b", created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
+    assert [await first_ids(fronts) for _ in range(2)] == [[], []]
+    served.append("b")
+    assert await first_ids(fronts) == [id_]
+
+
+async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
+    pool: Database, store: Store, jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rules, "_FULL_PASS_AT_LEAST_S", 0.0)
+    monkeypatch.setattr(rules, "_FULL_PASS_FACTOR", 0)
+    fronts, id_ = Fronts(pool, ["a"]), await jobs.add()
+    await store.settle([done(job) for job in await claim(store)])
+    assert (await first_ids(fronts), await move()) == ([], [])
+    await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
+    assert (await first_ids(fronts), await move()) == ([id_], [id_])
+
+
+async def test_the_mark_finds_a_lower_id_that_commits_late(producer: Connection, jobs: Jobs, move: Move) -> None:
+    await move()
+    late, early = await Jobs(producer).add(), await jobs.add()
+    assert [await move() for _ in range(2)] == [[early], [early]]
+    await producer.commit()
+    assert await move() == [late, early]
+
+
+async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: Jobs, move: Move) -> None:
+    fronts, id_ = Fronts(pool, ["a"]), await jobs.add()
+    await store.settle([done(job) for job in await claim(store)])
+    assert (await first_ids(fronts), await move()) == ([], [])
+    await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
+    await jobs.connection.execute(OPERATION)
+    assert (await first_ids(fronts), await move()) == ([id_], [id_])
+
+
+async def test_with_too_many_unfinished_jobs_readers_use_the_indexes(
+    jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(marks, "MOST_UNFINISHED", 2)
+    ids = await jobs.add_many(2)
+    assert await move() == ids
+    await jobs.add()
+    assert [await move() for _ in range(2)] == [None, None]
+
+
+async def test_a_sample_has_no_mark_once_the_holder_has_ended(sampler: Sampler, producer: Connection) -> None:
+    await producer.commit()
+    # Autovacuum may hold a snapshot for a moment.
+    while sampler.mark is not None:
+        await sampler.step()
+    assert sampler.held_rows == 0
+
+
+def timeless(found: Status) -> object:
+    """Returns the counts and lanes of a status, without what changes with time."""
+    return (
+        [replace(each, oldest_due_age_s=each.oldest_due_age_s and 1.0, done_per_s=0) for each in found.destinations],
+        [replace(each, age_s=0) for each in found.lanes],
+    )
+
+
+async def test_the_status_from_a_mark_is_that_from_the_indexes(
+    sampler: Sampler, pool: Database, store: Store, jobs: Jobs
+) -> None:
+    for lane in ("done", "retried", "dead", "running"):
+        await jobs.add_many(3, lane)
+    started = {job.entity_key: job for job in await claim(store)}
+    await sampler.step()
+    await store.settle([done(started["done"]), retry(started["retried"], 3600), dead(started["dead"], blocks=True)])
+    await jobs.add_many(2, None, "b")
+    await jobs.add(None, None)
+    marked = await status(pool, 1)
+    assert [(each.due, each.later, each.running, each.blocked) for each in marked.destinations] == [
+        (1, 1, 1, 7),
+        (2, 0, 0, 0),
+    ]
+    assert sorted(each.why for each in marked.lanes) == ["backoff", "dead", "due", "running"]
+    await jobs.connection.execute("UPDATE outbox.sample SET mark = NULL")
+    assert timeless(marked) == timeless(await status(pool, 1))
+
+
+async def test_the_sweep_finds_expired_leases_and_stranded_lanes_from_a_mark(
+    sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sweep, "_EXPIRED_FOR_S", 0.0)
+    old = await jobs.add()
+    await sampler.step()
+    new, live = await jobs.add_many(2)
+    await claim(store)
+    for id_ in (old, new):
+        await jobs.change(id_, "locked_until = now() - interval '1 s'")
+    stranded = await jobs.add("e", status="blocked")
+    assert await marks.unfinished_since(pool, sampler.mark) is not None
+    sweeper = Sweeper(
+        store,
+        {"a": webhook()},
+        RetentionSection,
+        from_mark=lambda: marks.unfinished_since(pool, sampler.mark),
+        wake=lambda _name: None,
+        on_reclaimed=lambda _jobs: None,
+        rng=random.Random(1),
+    )
+    await sweeper.reclaim()
+    await sweeper.repair_stranded()
+    assert await jobs.statuses(old, new, live, stranded) == ["pending", "pending", "running", "pending"]
