@@ -99,7 +99,7 @@ nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
 	$(MAKE) soak MINUTES=30
 	$(MAKE) fuzz CASES=200000
-	$(MAKE) lanes retain fleet replay faults resources bench troubles backlog held
+	$(MAKE) lanes retain fleet crowd replay faults resources bench troubles backlog held
 	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
@@ -178,6 +178,9 @@ rollout: $(READY) ## replace one version with another, and scale from 1 replica 
 
 fleet: $(READY) ## check the limits for the whole fleet while 1 replica becomes 8 and 1 again under load; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.fleet $(if $(QUICK),--quick) $(if $(JSON),--json)
+
+crowd: $(READY) ## check that 40, and then 2,000, broken destinations delay no healthy one; QUICK=1 JSON=1
+	@$(BIN)/python -m tests.stress.crowd $(if $(QUICK),--quick) $(if $(JSON),--json)
 
 replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)

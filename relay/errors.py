@@ -1,5 +1,18 @@
 """Errors that an operator can act on; their text says what happened, with which value, and what to do."""
 
+from typing import Literal
+
+Resource = Literal["file descriptors", "local ports", "memory", "threads", "name look-ups"]
+
+_REMEDIES: dict[Resource, str] = {
+    "file descriptors": "raise the limit of open files (`ulimit -n`, or LimitNOFILE of systemd) and restart, or lower "
+    "replica.connection_budget",
+    "local ports": "widen net.ipv4.ip_local_port_range, lower max_in_flight, or let receivers keep connections alive",
+    "memory": "raise the limit of memory, or lower replica.connection_budget and replica.payload_budget_bytes",
+    "threads": "raise the limit of processes (`ulimit -u`, TasksMax of systemd, or that of the pod)",
+    "name look-ups": "too many of them hang: repair the resolver, or shorten its timeout in resolv.conf",
+}
+
 
 class RelayError(Exception):
     """An error that is printed without a traceback."""
@@ -27,6 +40,15 @@ class SchemaError(RelayError):
 
 class DatabaseUnavailableError(RelayError):
     """The database is unreachable or refuses this user; the text says which host and why."""
+
+
+class ShortageError(RelayError):
+    """This process lacks a resource that a request needs, which says nothing about the receiver."""
+
+    def __init__(self, resource: Resource) -> None:
+        self.resource = resource
+        self.remedy = _REMEDIES[resource]
+        super().__init__(f"this process has run out of {resource}; {self.remedy}")
 
 
 class LaneContentionError(RelayError):

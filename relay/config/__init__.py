@@ -52,7 +52,7 @@ def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> 
     invisible = tuple(f"{file}:{line}: {sentence}" for line, sentence in invisible_characters(text))
     try:
         content, origin = yaml_file.parse_mapping(str(file), text, _KNOWN_KEYS)
-        return _read(content, replace(origin, warnings=invisible), environ)
+        return _read(content, replace(origin, text=text, warnings=invisible), environ)
     except ConfigError:
         if not invisible:
             raise
@@ -78,7 +78,7 @@ def renewed(settings: Settings, destinations: Iterable[Destination]) -> tuple[De
 def _read(content: Mapping[str, Any], origin: Origin, environ: Mapping[str, str]) -> Settings:
     environment, references = Environment(Settings, environ), References(environ)
     raw = references.resolve(environment.override(content))
-    origin = replace(origin, content=content, variables=environment.overriding, mounted=frozenset(references.files))
+    origin = replace(origin, content=content, variables=environment.overriding, mounted=references.files)
     if problems := list(environment.problems()):
         raise origin.error(problems)
     if faults := list(unknown(environ, {FILE_VARIABLE, *variables(Settings), *references.variables})):

@@ -3,12 +3,15 @@
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
+from pathlib import Path
 
+from relay.config import yaml_file
 from relay.config.cross_checks import conflicts
 from relay.config.errors import KeyPath, dotted
 from relay.config.resolve import file_digest
-from relay.config.secrets import Secret
+from relay.config.secrets import Secret, from_file
 from relay.config.settings import Settings
+from relay.errors import ConfigError
 from relay.model import destination as model
 
 # A replica uses these sections only when it starts.
@@ -26,6 +29,20 @@ class Configuration:
 def digest(files: Iterable[str]) -> bytes:
     """Return one digest of the names and contents of `files`; their modification times do not count."""
     return hashlib.sha256(b"".join(file.encode() + file_digest(file) for file in sorted(files))).digest()
+
+
+def is_current(configuration: Configuration) -> bool:
+    """Whether its files still contain what was read from them. That takes far less time than to load them again."""
+    origin, tls = configuration.settings.origin, {each.tls for each in configuration.destinations}
+    try:
+        text = yaml_file.read_text(Path(origin.file)) if origin.file else ""
+    except ConfigError:
+        return False
+    return (
+        text == origin.text
+        and all(from_file(file).get_secret_value() == secret for file, secret in origin.mounted.items())
+        and all(file_digest(getattr(each, key)) == before for each in tls for key, before in each.contents)
+    )
 
 
 def difference(old: Configuration, new: Configuration) -> list[str]:

@@ -40,14 +40,15 @@ class KeyProblem:
 class Origin:
     """Where settings were read from: the file (None if there was none), the line of each key, overriding variables.
 
-    `mounted` holds the files that the configuration refers to for secrets, `content` what the file contained, and
-    `warnings` what is suspicious about its text.
+    `mounted` holds the secret in each file that the configuration refers to, `text` and `content` what the file
+    contained, and `warnings` what is suspicious about its text.
     """
 
     file: str | None = None
     lines: Mapping[KeyPath, int] = field(default_factory=dict)
     variables: Mapping[KeyPath, str] = field(default_factory=dict)
-    mounted: frozenset[str] = frozenset()
+    mounted: Mapping[str, str] = field(default_factory=dict, repr=False)
+    text: str = field(default="", repr=False)
     content: Mapping[str, Any] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()
 

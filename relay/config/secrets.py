@@ -73,7 +73,7 @@ class References:
     def __init__(self, environ: Mapping[str, str]) -> None:
         self.environ = environ
         self.variables: set[str] = set()
-        self.files: set[str] = set()
+        self.files: dict[str, str] = {}
 
     def resolve(self, value: Any, path: KeyPath = ()) -> Any:
         """Return `value` with a `Secret` for each reference; one that cannot be read has a fault."""
@@ -88,8 +88,9 @@ class References:
                     self.variables.add(name)
                     return from_variable(name, self.environ)
                 case {"file": str(name)}:
-                    self.files.add(name)
-                    return from_file(name)
+                    secret = from_file(name)
+                    self.files.setdefault(name, secret.get_secret_value())
+                    return secret
         return {key: self.resolve(item, (*path, key)) for key, item in value.items()}
 
 

@@ -94,6 +94,10 @@ class ReplicaSection(Section):
     `false`, the replica does not start."""
     payload_budget_bytes: Annotated[int, Field(ge=1_048_576, le=1 << 40), Number] = 256 * 1_048_576
     """Maximum size of all payloads in flight together. At least 1 MiB, the size of the largest payload."""
+    connection_budget: Annotated[int, Field(ge=8, le=1_000_000), Number] | None = None
+    """Maximum number of connections to all receivers together, busy or idle. Default: one for each 256 KiB of memory,
+    at most 16,384. The replica raises its soft limit of open files for them, and has fewer if the hard limit is too
+    low. `relay check` shows the result."""
 
 
 class RetentionSection(Section):

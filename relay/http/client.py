@@ -6,6 +6,7 @@ import ssl
 import httpx
 
 from relay.http.dial import Dialler, authority
+from relay.http.pool import Pool
 from relay.http.reader import READ_BYTES
 from relay.http.resolver import Resolver
 from relay.http.transport import Transport, opening
@@ -28,15 +29,16 @@ class ClientTransport(httpx.AsyncBaseTransport):
     At most 64 KiB of a response are read. HEAD is not supported.
     """
 
-    def __init__(self, destination: Destination, *, context: ssl.SSLContext, resolver: Resolver) -> None:
+    def __init__(self, destination: Destination, *, context: ssl.SSLContext, resolver: Resolver, pool: Pool) -> None:
         self._destination = destination
         self._proxy = None if destination.proxy is None else httpx.URL(destination.proxy)
         self._context = context
         self._resolver = resolver
+        self._pool = pool
         self._transports: dict[tuple[str, str], Transport] = {}
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send one request. Raises httpx.TransportError, whose text has no part of the URL but its host."""
+        """Send one request. Raises ShortageError, or httpx.TransportError with no part of the URL but its host."""
         destination = self._destination
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         body = await request.aread()
@@ -79,7 +81,8 @@ class ClientTransport(httpx.AsyncBaseTransport):
                 context=self._context,
                 policy=self._destination.egress,
                 resolver=self._resolver,
+                pool=self._pool,
                 body_bytes=READ_BYTES,
             )
-            self._transports[origin] = Transport(dialler, self._destination.connection_max_age_s)
+            self._transports[origin] = Transport(dialler, self._pool, self._destination.connection_max_age_s)
         return self._transports[origin]

@@ -6,9 +6,11 @@ import os
 import socket
 import ssl
 import struct
+from collections.abc import Callable
 
 from relay.http.reader import BODY_BYTES, MalformedError, Reader
 from relay.http.secure import Secured, unread
+from relay.http.shortage import shortage
 from relay.model.delivery import ErrorClass, Fault, Result
 
 # Most bytes given to the event loop at a time. The rest of a long body is not copied until the socket accepts it.
@@ -29,6 +31,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, body_bytes: int = BODY_BYTES) -> None:
         self.old_at_s = math.inf  # the loop's time after which it carries no further request
+        self.on_lost: Callable[[Connection], None] | None = None
         self._loop = asyncio.get_running_loop()
         self._reader = Reader(body_bytes)
         self._result: asyncio.Future[Result] | None = None
@@ -57,7 +60,8 @@ class Connection(asyncio.Protocol):
         """Send `head` and `body`; return the response, or a fault if there is none.
 
         A response counts as soon as its headers are complete, even if its body never is. Raises TimeoutError with the
-        phase as its text if the headers are not complete when the loop's clock reaches `until_s`.
+        phase as its text if the headers are not complete when the loop's clock reaches `until_s`, and
+        ShortageError if the connection is lost for lack of memory.
         """
         if self.closed:
             return Fault(ErrorClass.READ, "the receiver closed the connection before the request was sent")
@@ -153,6 +157,8 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection has ended, on either side."""
         self._set_timer(math.inf)
+        if self.on_lost is not None:
+            self.on_lost(self)
         if self._result is None or self._result.done():
             return
         if not isinstance(self._transport, Secured):
@@ -162,6 +168,9 @@ class Connection(asyncio.Protocol):
                 return
         if self._reader.status:
             self._result.set_result(self._reader.answer())
+            return
+        if lack := shortage(exc):
+            self._result.set_exception(lack)
             return
         kind = ErrorClass.WRITE if self._sending else ErrorClass.READ
         if isinstance(exc, ssl.SSLError):  # with TLS 1.3, a client certificate is refused after the handshake

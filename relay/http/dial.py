@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import random
 import socket
 import ssl
@@ -12,14 +13,17 @@ import aiohappyeyeballs
 import httpx
 
 from relay.http.connection import Connection, reason
+from relay.http.pool import Pool
 from relay.http.reader import BODY_BYTES
 from relay.http.resolver import Resolver
 from relay.http.secure import Secured
+from relay.http.shortage import raise_if_no_port, raise_if_short, require_descriptor
 from relay.http.tunnel import Tunnel, credentials
 from relay.model.delivery import ErrorClass, Fault
 from relay.rules import egress
 
 STAGGER_S = 0.25  # time after which the next address is tried as well (RFC 8305, section 8)
+TURN_S = 1.0  # time after which the next address is tried instead, if there is no socket for both
 
 _PORTS = {"http": 80, "https": 443}
 _Protocol = TypeVar("_Protocol", bound=asyncio.Protocol)
@@ -40,6 +44,7 @@ class Dialler:
         context: ssl.SSLContext | None,
         policy: str | tuple[str, ...],
         resolver: Resolver,
+        pool: Pool,
         body_bytes: int = BODY_BYTES,
     ) -> None:
         self._url = url
@@ -47,10 +52,14 @@ class Dialler:
         self._context = context
         self._policy = policy
         self._resolver = resolver
+        self._pool = pool
         self._body_bytes = body_bytes
 
     async def connect(self) -> Connection | Fault:
-        """Return a new connection that is ready for a request, or a fault that says which step failed."""
+        """Return a new connection that is ready for a request, or a fault that says which step failed.
+
+        Raises ShortageError if the cause is in this process.
+        """
         peer = self._proxy or self._url
         try:
             addresses = await self._resolver.resolve(host(peer))
@@ -60,9 +69,13 @@ class Dialler:
         allowed = [address for address, refusal in zip(addresses, refusals, strict=True) if refusal is None]
         if not allowed:
             return Fault(ErrorClass.EGRESS, f"connection to {authority(peer)} not allowed: {refusals[-1]}")
+        port = peer.port or _PORTS[peer.scheme]
         try:
-            sock = await _connect(allowed, peer.port or _PORTS[peer.scheme])
+            with self._pool.extra_sockets(len(allowed) - 1) as together:
+                sock = await (_connect if together else _connect_in_turn)(allowed, port)
         except OSError as error:
+            raise_if_short(error)
+            raise_if_no_port(error, allowed, port)
             return Fault(ErrorClass.CONNECT, f"cannot connect to {authority(peer)}: {reason(error)}")
         try:
             if self._proxy is not None and self._url.scheme == "https":
@@ -128,9 +141,27 @@ async def _connect(addresses: Sequence[str], port: int) -> socket.socket:
     return await aiohappyeyeballs.start_connection(candidates, happy_eyeballs_delay=STAGGER_S)
 
 
+async def _connect_in_turn(addresses: Sequence[str], port: int) -> socket.socket:
+    """Return the first socket that connects, with only one open at a time: an unresponsive address costs a second."""
+    shuffled = random.sample(addresses, len(addresses))
+    six, four = [each for each in shuffled if ":" in each], [each for each in shuffled if ":" not in each]
+    families = (six, four) if ":" in addresses[0] else (four, six)
+    *others, last = filter(None, itertools.chain.from_iterable(itertools.zip_longest(*families)))
+    for address in others:
+        try:
+            async with asyncio.timeout(TURN_S):
+                return await _connect([address], port)
+        except OSError as error:
+            raise_if_short(error)
+            raise_if_no_port(error, [address], port)
+    return await _connect([last], port)
+
+
 def _fault(error: OSError, peer: str) -> Fault:
+    raise_if_short(error)
     match error:
         case ssl.SSLCertVerificationError():
+            require_descriptor()
             return Fault(ErrorClass.TLS, f"certificate of {peer} not trusted: {reason(error)}")
         case ssl.SSLError():
             return Fault(ErrorClass.TLS, f"TLS handshake with {peer} failed: {reason(error)}")

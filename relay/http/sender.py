@@ -10,15 +10,18 @@ from typing import Self
 
 import httpx
 
-from relay.errors import ConfigError
+from relay.errors import ConfigError, ShortageError
 from relay.http.client import ClientTransport
 from relay.http.dial import Dialler
+from relay.http.pool import Pool
 from relay.http.resolver import Resolver
+from relay.http.shortage import raise_if_short, require_descriptor
 from relay.http.tls_context import tls_context, why_unusable
 from relay.http.tokens import AuthorizedTransport, Tokens
 from relay.http.transport import Transport, opening
 from relay.model.delivery import ErrorClass, Fault, Result
 from relay.model.destination import Destination, Tls
+from relay.rules.connection_budget import MOST
 
 Route = tuple[str, Tls, str | None, str | tuple[str, ...], float]
 
@@ -35,13 +38,15 @@ class _Prepared:
 class Sender:
     """Sends requests for all destinations of a replica; an async context manager for one event loop.
 
-    Any number of `send` calls may run concurrently; the dispatcher limits them. Destinations share connections if their
-    scheme, host, port, TLS files, proxy, egress policy and maximum connection age are equal. TLS files are read at
-    first use. When a file changes, its destination has a different `Tls` and gets new connections.
+    It has at most `budget` connections, if the caller runs at most as many `send` calls at a time. Destinations share
+    connections if their scheme, host, port, TLS files, proxy, egress policy and maximum connection age are equal. TLS
+    files are read at first use. When a file changes, its destination has a different `Tls` and gets new connections.
     """
 
-    def __init__(self) -> None:
-        self._resolver = Resolver()
+    def __init__(self, budget: int = MOST) -> None:
+        #: The counts of its connections. Other threads may read them.
+        self.pool = Pool(budget)
+        self._resolver = Resolver(budget)
         self._contexts: dict[Tls, ssl.SSLContext] = {}
         self._transports: dict[Route, Transport] = {}
         self._tokens: dict[object, Tokens] = {}
@@ -88,15 +93,18 @@ class Sender:
 
     def client_transport(self, destination: Destination) -> ClientTransport:
         """Returns a transport for httpx whose requests are subject to the same rules as deliveries. Raises OSError."""
-        return ClientTransport(destination, context=self._context(destination.tls), resolver=self._resolver)
+        context = self._context(destination.tls)
+        return ClientTransport(destination, context=context, resolver=self._resolver, pool=self.pool)
 
     async def send(self, destination: Destination, headers: list[tuple[str, str]], body: bytes) -> Result:
         """Sends `body`, byte for byte, with `headers` (ASCII), `Host` and `Content-Length`; follows no redirects.
 
         Returns an `Answer` when the response headers are complete and the body has ended, was cut off, or has reached
         4 KiB or the deadline. Returns a `Fault` if the network, the receiver or a policy prevented that. The deadline
-        is `destination.deadline_s` seconds and covers everything from DNS to the last byte read. An exception is a bug
-        in the relay, except for CancelledError, after which the connection is closed.
+        is `destination.deadline_s` seconds and covers everything from DNS to the last byte read.
+
+        Raises ShortageError if this process lacks a resource. Any other exception is a bug in the relay, except for
+        CancelledError, after which the connection is closed.
         """
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         prepared = self._prepared.get(destination.name)
@@ -106,6 +114,7 @@ class Sender:
             except httpx.InvalidURL:
                 return Fault(ErrorClass.EGRESS, "the host in the URL is not a canonical address")
             except OSError as error:
+                raise_if_short(error)
                 return _unusable(destination.tls, error)
         lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
         head = f"{prepared.head}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
@@ -115,6 +124,10 @@ class Sender:
             )
         except TimeoutError as phase:
             return Fault(ErrorClass.DEADLINE, f"timed out after {destination.deadline_s} s {phase}")
+        except ShortageError as lack:
+            if lack.resource in {"file descriptors", "memory"}:
+                self.pool.close_idle()
+            raise
 
     def _prepare(self, destination: Destination) -> _Prepared:
         url = httpx.URL(destination.url)
@@ -133,12 +146,14 @@ class Sender:
         if route not in self._transports:
             secure = url.scheme == "https" or (proxy is not None and proxy.scheme == "https")
             context = self._context(tls) if secure else None
-            dialler = Dialler(url, proxy, context=context, policy=policy, resolver=self._resolver)
-            self._transports[route] = Transport(dialler, destination.connection_max_age_s)
+            dialler = Dialler(url, proxy, context=context, policy=policy, resolver=self._resolver, pool=self.pool)
+            self._transports[route] = Transport(dialler, self.pool, destination.connection_max_age_s)
         return self._transports[route]
 
     def _context(self, tls: Tls) -> ssl.SSLContext:
         if tls not in self._contexts:
+            # Without a descriptor, OpenSSL silently loads none of the system's authorities, and the context is kept.
+            require_descriptor()
             self._contexts[tls] = tls_context(tls)
         return self._contexts[tls]
 

@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, quote
 import httpx
 
 from relay import __version__
+from relay.errors import ShortageError
 from relay.http.client import ClientTransport
 from relay.http.dial import authority
 from relay.http.transport import Transport
@@ -46,13 +47,16 @@ class Tokens:
         # The transport has the time limit.
         self._client = httpx.AsyncClient(transport=transport, headers=headers, timeout=None, trust_env=False)  # noqa: S113
         self._loop = asyncio.get_running_loop()
-        self._fetching: asyncio.Task[str | Fault] | None = None
+        self._fetching: asyncio.Task[str | Fault | ShortageError] | None = None
         self._token = ""
         self._lifetime_s = math.inf
         self._expires_s = self._renew_s = self._refused_s = -math.inf
 
     async def get(self, until_s: float) -> str | Fault:
-        """Return a valid token. If there is none, wait for it until the loop's clock reaches `until_s`."""
+        """Return a valid token. If there is none, wait for it until the loop's clock reaches `until_s`.
+
+        Raises ShortageError if this process lacks a resource to ask for it.
+        """
         now_s = self._loop.time()
         if now_s < min(self._renew_s, self._expires_s):
             return self._token
@@ -61,9 +65,12 @@ class Tokens:
             return self._token
         try:
             async with asyncio.timeout_at(until_s):
-                return await asyncio.shield(fetching)
+                fetched = await asyncio.shield(fetching)
         except TimeoutError:
             return self._fault("no response before the deadline")
+        if isinstance(fetched, ShortageError):
+            raise ShortageError(fetched.resource)
+        return fetched
 
     def refuse(self, token: str, status: int) -> bool:
         """Take note that the receiver answered `status` to `token`; return whether it is worth trying another one.
@@ -84,12 +91,15 @@ class Tokens:
         """Close the connections, once a request that is open has ended."""
         self._transport.close()
 
-    async def _fetch(self) -> str | Fault:
+    async def _fetch(self) -> str | Fault | ShortageError:
         began_s = self._loop.time()
         try:
             found = _read(await self._request())
         except httpx.HTTPError as error:
             found = str(error)
+        except ShortageError as lack:  # returned, since nobody awaits the renewal of a token that is still valid
+            self._renew_s = began_s + RETRY_S
+            return lack
         finally:
             self._fetching = None
         if isinstance(found, str):

@@ -7,6 +7,7 @@ import httpx
 
 from relay.http.connection import Connection
 from relay.http.dial import Dialler
+from relay.http.pool import Pool
 from relay.http.tunnel import credentials
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 
@@ -17,13 +18,15 @@ AGE_JITTER = 0.2  # so that the connections of a burst are not all replaced at t
 class Transport:
     """Connections to one host, shared by destinations with the same TLS files, proxy and egress policy.
 
-    A request takes an idle connection or opens a new one; only the dispatcher limits their number. A connection older
-    than `max_age_s` is not used again, so that the host name is resolved regularly even under constant load.
+    A request takes an idle connection or opens a new one, for which `pool` may close an idle one to another host. A
+    connection older than `max_age_s` is not used again, so that the host name is resolved regularly even under constant
+    load.
     """
 
-    def __init__(self, dialler: Dialler, max_age_s: float) -> None:
+    def __init__(self, dialler: Dialler, pool: Pool, max_age_s: float) -> None:
         self._loop = asyncio.get_running_loop()
         self._dialler = dialler
+        self._pool = pool
         self._max_age_s = max_age_s
         # The loop's time since which each connection is idle. The last one used is reused first, so the surplus
         # connections of a burst stay at the front until they are closed.
@@ -34,37 +37,42 @@ class Transport:
     async def post(self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float) -> Result:
         """Send one request; return the response, or a fault if there is none.
 
-        Raises TimeoutError with the phase as its text when the loop's clock reaches `until_s`. If the call is
-        cancelled, its connection is closed.
+        Raises TimeoutError with the phase as its text when the loop's clock reaches `until_s`, and ShortageError if
+        this process lacks a resource. If the call is cancelled, its connection is closed.
         """
         # The other tasks that are ready build their requests first, and then all of them write. Alternating between
         # Python and the kernel for each request takes a tenth more CPU time.
         await asyncio.sleep(0)
         idle = self._take()
-        if idle is not None:
-            result = await idle.post(head, body, until_s)
-            if idle.answered or isinstance(result, Answer):
-                return self._keep(idle, result)
-            # The connection was lost without any response; most likely the receiver's keep-alive timeout expired at
-            # this moment. The receiver may still have read the request, but repeating it is safe because the
-            # idempotency key is the same (RFC 9110, section 9.2.2).
-        fresh = await self._connect(connect_timeout_s, until_s)
-        if isinstance(fresh, Fault):
-            return fresh
-        return self._keep(fresh, await fresh.post(head, body, until_s))
+        self._pool.busy += 1
+        try:
+            if idle is not None:
+                result = await idle.post(head, body, until_s)
+                if idle.answered or isinstance(result, Answer):
+                    return self._keep(idle, result)
+                # The connection was lost without any response; most likely the receiver's keep-alive timeout expired
+                # at this moment. The receiver may still have read the request, but repeating it is safe because the
+                # idempotency key is the same (RFC 9110, section 9.2.2).
+            fresh = await self._connect(connect_timeout_s, until_s)
+            if isinstance(fresh, Fault):
+                return fresh
+            return self._keep(fresh, await fresh.post(head, body, until_s))
+        finally:
+            self._pool.busy -= 1
 
     def close(self) -> None:
         """Close idle connections now, and the others when their requests have ended."""
         self._closed = True
-        for connection in self._idle:
+        for connection in list(self._idle):
+            self._forget(connection)
             connection.abort()
-        self._idle.clear()
         if self._sweep is not None:
             self._sweep.cancel()
 
     def _take(self) -> Connection | None:
         while self._idle:
             connection, _ = self._idle.popitem()
+            self._pool.idle.pop(connection, None)
             if self._loop.time() > connection.old_at_s:
                 connection.close()
             elif not connection.closed:
@@ -76,6 +84,7 @@ class Transport:
             connection.close()
         elif not connection.closed:
             self._idle[connection] = self._loop.time()
+            self._pool.idle[connection] = None
             if self._sweep is None:
                 self._sweep = self._loop.call_later(IDLE_S, self._close_idle)
         return result
@@ -88,10 +97,16 @@ class Transport:
             if left_s > 0:
                 self._sweep = self._loop.call_later(left_s, self._close_idle)
                 return
-            del self._idle[connection]
+            self._forget(connection)
             connection.close()
 
+    def _forget(self, connection: Connection) -> None:
+        self._idle.pop(connection, None)
+        self._pool.idle.pop(connection, None)
+
     async def _connect(self, connect_timeout_s: float, until_s: float) -> Connection | Fault:
+        if self._pool.make_room():
+            await asyncio.sleep(0)  # the event loop closes the sockets in its next turn
         connect_until_s = self._loop.time() + connect_timeout_s
         try:
             async with asyncio.timeout_at(min(connect_until_s, until_s)):
@@ -101,6 +116,7 @@ class Transport:
                 raise TimeoutError("while connecting") from None
             return Fault(ErrorClass.CONNECT, f"timed out after {connect_timeout_s} s while connecting (DNS, TCP, TLS)")
         if isinstance(connection, Connection):
+            connection.on_lost = self._forget
             connection.old_at_s = self._loop.time() + self._max_age_s * random.uniform(1 - AGE_JITTER, 1)
         return connection
 

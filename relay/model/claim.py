@@ -16,7 +16,8 @@ class Capacity(NamedTuple):
 
 
 #: A limit for which due jobs wait, other than `max_in_flight`: a rate, `payload_budget_bytes` or `max_in_flight_total`.
-Limit = Literal["rate", "payload", "total"]
+#: Or what the replica itself is short of: slots of its `connection_budget`, or resources such as file descriptors.
+Limit = Literal["rate", "payload", "total", "connections", "resources"]
 
 
 class Cursor(NamedTuple):

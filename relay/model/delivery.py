@@ -208,5 +208,5 @@ class AttemptResult:
     """
 
     settlement: Settlement
-    signal: Literal["success", "failure", "outage", "neutral"]
+    signal: Literal["success", "failure", "outage", "neutral", "shortage"]
     retry_after_s: float | None = None

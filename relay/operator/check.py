@@ -15,6 +15,7 @@ from relay.database.schema.problems import STANDBY_ADVICE, Problem, catalog_prob
 from relay.database.store import clock
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.errors import ConfigError, DatabaseUnavailableError
+from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
 from relay.model.destination import Destination, PrivateKey
 from relay.operator.backfill_state import Backfill, all_backfills
@@ -61,6 +62,8 @@ async def check(path: Path | None, *, compare_schema: bool = False) -> AsyncIter
             yield Finding("configuration", "fault", line)
     for sentence in warnings(settings):
         yield Finding("configuration", "warning", sentence)
+    for finding in _connections(settings, destinations):
+        yield finding
     for each in destinations:
         for finding in _notes(each):
             yield finding
@@ -98,6 +101,14 @@ async def _database(
     async for finding in _connected(settings, destinations, compare_schema=compare_schema):
         yield finding
     yield await _listen(settings)
+
+
+def _connections(settings: Settings, destinations: Sequence[Destination]) -> list[Finding]:
+    """The budget of a replica that is started with the same limits as this command."""
+    setting = settings.replica.connection_budget
+    budget = obtain_budget(setting, pool_size=settings.database.pool_size)
+    too_low = [Finding("connections", "warning", sentence) for sentence in budget.warnings(setting, destinations)]
+    return too_low or [Finding("connections", "ok", budget.sentence)]
 
 
 def _notes(each: Destination) -> Iterator[Finding]:

@@ -12,8 +12,10 @@ from relay.pipeline.queue import DestinationQueue
 from relay.rules.shares import BEAT_S, Share, Shares
 from relay.telemetry import event
 
-# Bounds the size of the row when thousands of destinations fail.
+# Bounds the size of the row when thousands of destinations fail. Of further ones, it says only what they are short of.
 _MOST_PUBLISHED = 500
+_MOST_BRIEF = 10_000
+_BRIEF = {"short_of", "limited"}
 # Two replicas convert the end of a Retry-After slightly differently. Without this tolerance, each would take the
 # other's value for a later one, and they would prolong the wait in turn.
 _TOLERANCE_S = 1.0
@@ -79,7 +81,12 @@ class Beat:
         states = {name: queue.abnormal(now_s, now_epoch_s) for name, queue in self._queues().items()}
         abnormal = [(name, state) for name, state in states.items() if state]
         abnormal.sort(key=lambda each: ("held", "open", "half_open", None).index(each[1].get("breaker")))
-        return dict(abnormal[:_MOST_PUBLISHED])
+        brief = [
+            (name, {key: value for key, value in state.items() if key in _BRIEF})
+            for name, state in abnormal[_MOST_PUBLISHED:]
+            if "short_of" in state
+        ]
+        return dict([*abnormal[:_MOST_PUBLISHED], *brief[:_MOST_BRIEF]])
 
     def _share(self, shares: Mapping[str, Share]) -> set[str]:
         """Applies this replica's shares of rate limits; returns the destinations where it begins or ceases to send."""

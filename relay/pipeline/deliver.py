@@ -1,12 +1,15 @@
 """Makes one attempt: builds the request, sends it, and decides from the answer what becomes of the job."""
 
 import logging
+import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from relay.errors import Resource, ShortageError
+from relay.http.shortage import shortage
 from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.rules.classify import requested_wait_s
@@ -20,6 +23,8 @@ if TYPE_CHECKING:
 
 # After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
 _GONE_HOLD_S = 1.0
+# A shortage counts as a new one, and is logged, after so long without it.
+_SHORTAGE_OVER_S = 300.0
 
 Send = Callable[[Destination, list[tuple[str, str]], bytes], Awaitable[Result]]
 
@@ -43,6 +48,7 @@ class Deliverer:
         self._epoch_s = epoch_s
         self._rng = rng
         self._traces = traces
+        self._lacked_s: dict[Resource, float] = {}
 
     def deliver(self, job: Job, destination: Destination) -> Coroutine[None, None, AttemptResult]:
         """Sends `job` once, within the destination's deadline."""
@@ -62,6 +68,8 @@ class Deliverer:
             sent = headers(job, destination, int(now_epoch_s), *span)
             result = await self._send(destination, sent, job.body)
         except Exception as bug:  # noqa: BLE001 - a bug of the relay fails this attempt, not the replica
+            if lack := shortage(bug):
+                return self._release(job, lack, attempt)
             trace_id = attempt.trace_id if attempt else None
             event(
                 logging.ERROR,
@@ -88,6 +96,16 @@ class Deliverer:
         if settlement.pauses:
             return AttemptResult(settlement, "failure", _GONE_HOLD_S)
         return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))
+
+    def _release(self, job: Job, lack: ShortageError, attempt: "Attempt | None") -> AttemptResult:
+        """Ends an attempt for which this replica lacked a resource. Neither the job nor its destination is at fault."""
+        now_s = time.monotonic()
+        if now_s - self._lacked_s.get(lack.resource, -math.inf) > _SHORTAGE_OVER_S:
+            event(logging.ERROR, "resources_exhausted", resource=lack.resource, advice=lack.remedy)
+        self._lacked_s[lack.resource] = now_s
+        if attempt is not None:
+            attempt.record_release()
+        return AttemptResult(Settlement(job, "pending", charged=False), "shortage")
 
 
 def _traced(attempt: "Attempt", result: Result, settlement: Settlement) -> Settlement:

@@ -12,6 +12,8 @@ from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.pipeline.queue import DestinationQueue
+from relay.pipeline.slots import SharedSlots
+from relay.rules.fair_slots import FairSlots
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
@@ -20,7 +22,7 @@ Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
 
 
 class Dispatcher:
-    """Runs deliveries concurrently, and never more for a destination than its flow control allows.
+    """Runs deliveries concurrently, as far as each destination's flow control and the `connection_budget` allow.
 
     `group` owns the tasks. `deliver` makes one attempt, `settle` takes its outcome, `remaining_s` returns how long a
     job's lease still lasts, and `wake` asks for a claim for a destination that has free capacity again.
@@ -36,6 +38,7 @@ class Dispatcher:
         remaining_s: Callable[[Job], float],
         wake: Callable[[str], None],
         payload_budget_bytes: int,
+        connection_budget: int,
         rng: random.Random,
     ) -> None:
         self._destinations = destinations
@@ -47,6 +50,7 @@ class Dispatcher:
         self._remaining_s = remaining_s
         self._wake = wake
         self._payload_budget_bytes = payload_budget_bytes
+        self._slots = SharedSlots(connection_budget, on_admitted=self.reconsider)
         self._rng = rng
         self._group = group
         self._tasks: set[asyncio.Task[None]] = set()
@@ -70,6 +74,7 @@ class Dispatcher:
             if queue.destination != destination:
                 queue.configure(destination)
         self._queues = queues
+        self._slots.forget([self._removed[name] for name in names if name not in queues])
         for name in names:
             if name in queues:
                 queues[name].cancel_timer()
@@ -79,8 +84,28 @@ class Dispatcher:
                 self._release_waiting(self._removed[name])
 
     def capacity(self, name: str) -> Capacity:
-        """How many jobs may be claimed for a destination now."""
-        return Capacity(0, 0) if self._stopping else self._queues[name].capacity(time.monotonic())
+        """How many jobs may be claimed for a destination now. If any, their slots are kept until `report_backlog`."""
+        if self._stopping:
+            return Capacity(0, 0)
+        queue = self._queues[name]
+        capacity = self._slots.reserve(queue, time.monotonic())
+        if queue.waiting and queue.spare_slots:
+            self._start(queue)
+        if not capacity.jobs:
+            self._slots.end_claim(queue)
+        return capacity
+
+    def will_wake(self, name: str) -> bool:
+        """Whether a destination without capacity gets none until `wake` is called for it, which is sure to happen."""
+        queue = self._queues[name]
+        if queue.account.waits or (queue.has_timer and queue.flow.wait_s(time.monotonic()) > 0):
+            return True
+        return queue.short_of_slots and queue.account.fails and self._slots.rule.crowded
+
+    @property
+    def slots(self) -> FairSlots:
+        """The slots of the connection budget. Other threads may read their counts."""
+        return self._slots.rule
 
     @property
     def queues(self) -> Mapping[str, DestinationQueue]:
@@ -88,7 +113,7 @@ class Dispatcher:
         return self._queues
 
     def reconsider(self, name: str) -> None:
-        """Starts, claims or releases jobs of a destination, since its flow control has changed."""
+        """Starts, claims or releases jobs of a destination, since its flow control or its slots have changed."""
         self._queues[name].cancel_timer()
         self._on_timer(self._queues[name])
 
@@ -105,9 +130,11 @@ class Dispatcher:
 
         `more` says that the claim used up its capacity, so more jobs may be due. `retries` says the same of its
         capacity for retries. If the claim could not fill the free slots, `limit` names the limit that stopped it.
+        The jobs of that claim must have been accepted, since the slots that were kept for them are given back.
         """
         queue = self._queues[name]
         queue.backlog, queue.retry_backlog, queue.limit = more, retries, limit
+        self._slots.end_claim(queue)
 
     def accept(self, jobs: Sequence[Job]) -> None:
         """Takes claimed jobs; each one starts, waits briefly for a slot, or is released.
@@ -172,7 +199,9 @@ class Dispatcher:
             task = self._group.create_task(self._work(queue, job), name=f"deliver {queue.destination.name}")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
-        if queue.waiting and (self._stopping or queue.flow.gives_up(now_s)):
+        # A destination that fails may wait in line for minutes.
+        stuck = queue.account.waits and queue.account.fails
+        if queue.waiting and (self._stopping or stuck or queue.flow.gives_up(now_s)):
             self._release_waiting(queue)
         if not self._stopping:
             queue.set_timer(now_s, self._on_timer)
@@ -181,10 +210,14 @@ class Dispatcher:
         """Takes a slot for the next waiting job and returns the job, or None if none can start."""
         while not self._stopping and (job := queue.pop_startable(now_s)) is not None:
             # The lease has to cover the attempt and its settle. The configuration is checked for the same margin.
-            if self._remaining_s(job) >= queue.destination.deadline_s + LEASE_MARGIN_S:
+            if self._remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
+                self._release(queue, job)
+            elif self._slots.take_one(queue, now_s):
                 queue.start(job, now_s)
                 return job
-            self._release(queue, job)
+            else:
+                queue.put_back(job)
+                break
         return None
 
     async def _work(self, queue: DestinationQueue, job: Job | None) -> None:
@@ -196,6 +229,7 @@ class Dispatcher:
                 if (newest := queue.cut_off(job)) is not None:
                     self._count_bytes(queue, -len(job.body))
                 self._release(queue, newest or job)
+                self._slots.finish(queue, "neutral", time.monotonic())
                 raise
             now_s = time.monotonic()
             self._finish(queue, job, result, now_s)
@@ -211,6 +245,7 @@ class Dispatcher:
     def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:
         """Frees the slot of an attempt, and settles its job."""
         queue.finish(job, result, now_s, self._rng.random())
+        self._slots.finish(queue, result.signal, now_s)
         self._count_bytes(queue, -len(job.body))
         settlement = result.settlement
         if (newest := queue.open_requests.pop(job.key)) is not None:
@@ -238,7 +273,7 @@ class Dispatcher:
             return False
         if queue.destination.max_in_flight_total is not None and self._remaining_s(settlement.job) <= 0:
             return False  # the job may be running elsewhere, so the next one would not replace it
-        free = queue.has_spare_slot(now_s) and self._serves(queue)
+        free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s) and self._serves(queue)
         return free and settlement.job.chained < CHAIN_LIMIT and not self._stopping
 
     def _release_waiting(self, queue: DestinationQueue) -> None:

@@ -10,7 +10,8 @@ from collections.abc import Callable
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job
 from relay.model.destination import Destination
-from relay.rules.flow_control import FlowControl
+from relay.rules.fair_slots import Account
+from relay.rules.flow_control import SHORTAGE_S, FlowControl
 from relay.rules.shares import NO_SHARE
 from relay.telemetry import event
 from relay.telemetry.instruments import Slots
@@ -33,6 +34,9 @@ class DestinationQueue:
         self.destination = destination
         self.flow = FlowControl(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s)
         self._limit_share()
+        #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
+        self.account = Account(destination.name)
+        self.short_of_slots = False
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
         self.open_requests: dict[tuple[int, str], Job | None] = {}
@@ -89,11 +93,26 @@ class DestinationQueue:
             self._timer.cancel()
             self._timer = None
 
+    @property
+    def has_timer(self) -> bool:
+        """Whether a timer is set."""
+        return self._timer is not None
+
+    @property
+    def spare_slots(self) -> int:
+        """How many slots of the connection budget it holds without a request."""
+        return self.account.held - self.flow.in_flight
+
     def put(self, job: Job) -> None:
         """Adds a job behind the others."""
         self.waiting.append(job)
         self.waiting_retries += job.is_retry
         self._put_s = time.monotonic()
+
+    def put_back(self, job: Job) -> None:
+        """Adds a job in front of the others."""
+        self.waiting.appendleft(job)
+        self.waiting_retries += job.is_retry
 
     def pop(self) -> Job:
         """Removes and returns the job that has waited longest."""
@@ -133,11 +152,11 @@ class DestinationQueue:
         self.flow.release(retry=job.is_retry)
         return self.open_requests.pop(job.key)
 
-    def capacity(self, now_s: float) -> Capacity:
-        """How many jobs may be claimed now."""
+    def capacity(self, now_s: float, *, slots: int | None = None, ahead: bool = True) -> Capacity:
+        """How many jobs may be claimed now. `slots` are the free ones, if they are fewer than flow control allows."""
         self._claim_asked = False
-        prefetch = self._prefetch(now_s)
-        jobs = self.flow.free(now_s) + prefetch - self._queued(now_s)
+        prefetch = self._prefetch(now_s) if ahead else 0
+        jobs = (self.flow.free(now_s) if slots is None else slots) + prefetch - self._queued(now_s)
         retries = self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
         return Capacity(max(0, jobs), max(0, min(jobs, retries)))
 
@@ -224,6 +243,11 @@ class DestinationQueue:
             found["limited"] = True
         if limit := self._limit(now_s):
             found["limit"] = limit
+        # A key of its own, since the commands of earlier releases fail on a `limit` that they do not know.
+        if short_of := self._short_of(now_s):
+            found["short_of"] = short_of
+            if self.account.fails:
+                found["limited"] = True  # more replicas would not deliver its jobs either
         if self._last_failure is not None and now_s - self._last_failure[0] < _RECENT_S:
             failed_s, failure = self._last_failure
             found["error"] = {
@@ -233,6 +257,12 @@ class DestinationQueue:
                 "trace_id": failure.trace_id,
             }
         return found
+
+    def _short_of(self, now_s: float) -> Limit | None:
+        """Returns what the replica itself lacks to start more jobs."""
+        if self.flow.is_short(now_s - SHORTAGE_S):  # also between the end of one shortage and the next try
+            return "resources"
+        return "connections" if self.account.waits or (self.short_of_slots and self.backlog) else None
 
     def _limit(self, now_s: float) -> Limit | None:
         """Returns the limit for which due jobs wait, if it is not `max_in_flight`."""

@@ -13,6 +13,8 @@ _LIMITS: Mapping[Limit, str] = {
     "rate": "due jobs wait for the rate limit",
     "payload": "a replica holds as many payload bytes as payload_budget_bytes allows",
     "total": "as many jobs are running as max_in_flight_total allows",
+    "connections": "due jobs wait for a slot of a replica's connection_budget",
+    "resources": "a replica has run out of a resource of its own; `resources_exhausted` in its log has the remedy",
 }
 _WORST_LAST: tuple[Breaker, ...] = ("closed", "half_open", "open", "held")
 
@@ -56,7 +58,7 @@ def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: f
         max(0.0, min((state["until"] for state in affected), default=now_epoch_s) - now_epoch_s),
         newest
         and LastError(datetime.fromtimestamp(newest["at"], UTC), newest["class"], newest["detail"], newest["trace_id"]),
-        next((state["limit"] for state in states if "limit" in state), None),
+        next((state[key] for key in ("short_of", "limit") for state in states if key in state), None),
     )
 
 
@@ -71,14 +73,18 @@ def obstacle(condition: Condition | None) -> str | None:
         return "no connected replica has this destination configured"
     where = f" at {condition.affected} of {condition.replicas} replicas" if condition.replicas > 1 else ""
     error = f" ({condition.error.detail})" if condition.error else ""
+    limited = f"limited: {_LIMITS[condition.limit]}" if condition.limit else None
     match condition.breaker:
         case "open":
             return f"circuit open{where}{error}; next probe {_when(condition.wait_s)}"
         case "held":
             return f"on hold{where}: the receiver sent Retry-After; next request {_when(condition.wait_s)}"
         case "half_open":
-            return f"circuit half-open{where}{error}; one probe decides whether it closes"
-    return f"limited: {_LIMITS[condition.limit]}" if condition.limit else None
+            probe = (
+                limited if condition.limit in {"connections", "resources"} else "one probe decides whether it closes"
+            )
+            return f"circuit half-open{where}{error}; {probe}"
+    return limited
 
 
 def _when(wait_s: float) -> str:

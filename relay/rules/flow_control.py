@@ -24,6 +24,9 @@ one slot. The other slots are left to first attempts, so that a receiver which k
 ones. Rate tokens, and a window of one, are not divided: there, claims search for either kind first in turn
 (`relay/pipeline/claim/search.py`).
 
+If the replica lacked a resource of its own for an attempt, the state stays. For a second, jobs then start only in place
+of those that are still in flight.
+
 The rate limits apply in every state. `max_in_flight` and `rate_per_s` are this replica's own: n replicas allow n times
 as much. A limit for the whole fleet allows this replica its share of it (`relay/rules/shares.py`).
 """
@@ -35,7 +38,7 @@ from relay.model.delivery import Answer, ErrorClass, Result
 from relay.rules.shares import Share
 from relay.rules.token_bucket import TokenBucket
 
-Signal = Literal["success", "failure", "outage", "neutral"]
+Signal = Literal["success", "failure", "outage", "neutral", "shortage"]
 State = Literal["closed", "open", "held", "half_open"]
 
 FAILURES_TO_OPEN = 10
@@ -43,6 +46,7 @@ FIRST_OPEN_S = 1.0
 LONGEST_OPEN_S = 60.0
 OPEN_JITTER = 0.25
 RETRIES_SHARE = 0.75
+SHORTAGE_S = 1.0
 
 
 def signal(result: Result) -> Signal:
@@ -84,6 +88,8 @@ class FlowControl:
         self._until_s = -math.inf
         self._waiting: Literal["open", "held"] = "open"
         self._probing = False
+        self._short_until_s = -math.inf
+        self._short_window = 0
 
     def configure(self, max_in_flight: int, rate_per_s: float | None, retry_after_cap_s: float, now_s: float) -> None:
         """Takes other limits in the same state. Jobs in flight beyond them finish first. A lower cap ends a hold."""
@@ -144,6 +150,10 @@ class FlowControl:
         most = max(1, int(RETRIES_SHARE * self._window))
         return max(0, min(self.free(now_s), most - self._retries_in_flight))
 
+    def is_short(self, now_s: float) -> bool:
+        """Whether the replica has lacked a resource for an attempt within the last second."""
+        return now_s < self._short_until_s
+
     def lacks_tokens(self, now_s: float) -> bool:
         """Whether only a rate limit keeps the next job from starting."""
         return self._slots(now_s) > 0 and self.free(now_s) == 0
@@ -154,6 +164,8 @@ class FlowControl:
         None if time alone does not make it so: a job in flight has to finish first, or this replica needs a share.
         """
         waits_s = self.wait_s(now_s)
+        if self.is_short(now_s) and self.in_flight >= self._short_window:
+            waits_s = max(waits_s, self._short_until_s - now_s)
         if not waits_s and self._slots(now_s) <= 0:
             return None
         change_s = max(waits_s, *(bucket.wait_s(now_s) for bucket in self._buckets)) if self._buckets else waits_s
@@ -198,6 +210,8 @@ class FlowControl:
         elif outcome in {"failure", "outage"}:
             self._failed(now_s, rng, probe=probe, outage=outcome == "outage")
             self.hold(now_s, retry_after_s or 0.0)
+        elif outcome == "shortage":
+            self._short_until_s, self._short_window = now_s + SHORTAGE_S, self.in_flight
 
     def hold(self, now_s: float, wait_s: float) -> None:
         """Sends nothing for `wait_s` seconds, as a Retry-After requests. Ignored if the current wait is longer."""
@@ -213,8 +227,10 @@ class FlowControl:
 
     def _slots(self, now_s: float) -> int:
         if self._closed:
-            return self._window - self.in_flight
-        return 1 if now_s >= self._until_s and self.in_flight == 0 else 0
+            slots = self._window - self.in_flight
+        else:
+            slots = 1 if now_s >= self._until_s and self.in_flight == 0 else 0
+        return min(slots, self._short_window - self.in_flight) if now_s < self._short_until_s else slots
 
     def _free_slot(self, *, retry: bool) -> None:
         if (self._retries_in_flight if retry else self.in_flight - self._retries_in_flight) <= 0:

@@ -13,7 +13,7 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 
 from relay.config import Settings, load, renewed
-from relay.config.changes import Configuration, difference, digest, live, needs_restart
+from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
 from relay.errors import ConfigError
 from relay.http.sender import Sender
 from relay.model.destination import Destination
@@ -58,6 +58,9 @@ class Reloader:
         requested, self._requested = self._requested, False
         # Computed before the files are loaded, so that the next poll notices a change during the load.
         polled = await asyncio.to_thread(digest, self._configuration.settings.files())
+        # Loading thousands of destinations takes seconds, in which this replica would hardly deliver.
+        if not self._polled and not self._skipped and await asyncio.to_thread(is_current, self._configuration):
+            self._reloaded = polled
         steady, self._polled = polled == self._polled, polled
         if requested or (steady and (polled != self._reloaded or self._refused_why)):
             self._reloaded = polled
@@ -74,7 +77,7 @@ class Reloader:
             self._refuse(str(error), requested=requested)
             await self._renew_secrets()
             return
-        changed = difference(self._configuration, wanted)
+        changed = await asyncio.to_thread(difference, self._configuration, wanted)
         if changed:
             self._apply(wanted, usable)
         if changed or requested or self._refused_why:

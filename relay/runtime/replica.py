@@ -1,8 +1,8 @@
 """One replica: the stages of the pipeline, connected, and the loops that run them.
 
-A job passes claim → dispatch → deliver → settle. Beside that run the listener and the loops scout, beat, renew,
-reclaim, heal, route, retain, replay and sample. Stages do not import each other: each gets what it needs of another
-as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from one stage to the next.
+A job passes claim → dispatch → deliver → settle. Beside that run the listener and the loops scout, glance, beat,
+renew, reclaim, heal, route, retain, replay and sample. Stages do not import each other: each gets what it needs of
+another as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from one stage to the next.
 
 A reload changes the settings and `destinations` here, and the parts ask for them when they need them.
 """
@@ -36,6 +36,7 @@ from relay.model.served import ServedDestinations
 from relay.pipeline.beat import Beat
 from relay.pipeline.claim.claimer import Claimer
 from relay.pipeline.claim.fronts import Fronts
+from relay.pipeline.claim.glance import Glance
 from relay.pipeline.claim.policy import ClaimPolicy
 from relay.pipeline.claim.scout import Scout
 from relay.pipeline.deliver import Deliverer
@@ -45,7 +46,7 @@ from relay.pipeline.listen import Listener
 from relay.pipeline.settle import Settler
 from relay.runtime.loop import Loop
 from relay.runtime.shutdown import stop
-from relay.telemetry.instruments import Sources
+from relay.telemetry.instruments import Connections, Sources
 from relay.telemetry.tally import Tally
 
 if TYPE_CHECKING:
@@ -76,6 +77,7 @@ class Replica:
         self.started = False
         self._settings = settings
         self._database = database
+        self._sender = sender
         self._traces = traces
         self._group = asyncio.TaskGroup()
         self._stop_requested = asyncio.Event()
@@ -97,6 +99,7 @@ class Replica:
             remaining_s=self._leases.remaining_s,
             wake=self._wake_destination,
             payload_budget_bytes=settings.replica.payload_budget_bytes,
+            connection_budget=sender.pool.size,
             rng=rng,
         )
         self._claim_policy = ClaimPolicy(
@@ -155,6 +158,7 @@ class Replica:
         steps = {
             "claim": self._settler.hold_back(claimer.step),
             "scout": scout.step,
+            "glance": Glance(self._store, self._claim_policy, crowded=lambda: self._dispatcher.slots.crowded).step,
             "beat": beat.step,
             "settle": self._settler.step,
             "renew": self._leases.step,
@@ -220,6 +224,7 @@ class Replica:
             leases_lost=lambda: self._leases.lost,
             lanes_healed=lambda: self._sweeper.repaired,
             slots=lambda: [queue.slots() for queue in self._dispatcher.queues.values()],
+            connections=self._connections,
             behind_s=lambda: [(each.name, each.behind_s) for each in self.loops.values()],
             pool=self._database.pool,
             sample=lambda: self.sampler.gauges,
@@ -236,6 +241,10 @@ class Replica:
         # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):
             await self._fleet.leave(idle=self._claim_policy.idle)
+
+    def _connections(self) -> Connections:
+        pool = self._sender.pool
+        return Connections(pool.size, pool.busy, len(pool.idle), self._dispatcher.slots.waiting)
 
     def _retention(self) -> RetentionSection:
         return self._settings.retention

@@ -20,6 +20,7 @@ from relay.database.schema.migrate import compare
 from relay.database.schema.problems import refuse_problems
 from relay.database.store.clock import Clock
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
+from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
 from relay.model.destination import Destination
 from relay.operator.registry import Destinations
@@ -59,7 +60,8 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
     name = f"relay {locked_by[-_NAME_BYTES:]}"
     database = _database(settings, name, on_event_lost=lambda why: _report_lost_event(replica, why))
-    sender, traces = Sender(), otlp.traces(locked_by, continued=settings.tracing.attempts == "child")
+    budget = obtain_budget(settings.replica.connection_budget, pool_size=settings.database.pool_size)
+    sender, traces = Sender(budget.size), otlp.traces(locked_by, continued=settings.tracing.attempts == "child")
     replica = Replica(
         settings,
         destinations,
@@ -83,6 +85,8 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
             for skipped_name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=skipped_name, why=why)
             await _retried(lambda: _check_registry(database, destinations, skipped.keys()))
+            for why in budget.warnings(settings.replica.connection_budget, destinations):
+                event(logging.WARNING, "connection_budget_low", why=why)
             watchdog.forward_to(lambda number: _stop(replica, number))
             reload_on_change(replica, sender, database, Configuration(settings, destinations))
             event(
@@ -91,6 +95,7 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
                 replica=locked_by,
                 version=__version__,
                 destinations=len(destinations),
+                connection_budget=budget.size,
                 schema=comparison.sentence,
                 traces=traces is not None,
             )

@@ -28,6 +28,16 @@ class Slots:
 
 
 @dataclass(frozen=True, slots=True)
+class Connections:
+    """The connections to receivers, and how many destinations are `waiting` in line for a slot of their `budget`."""
+
+    budget: int
+    busy: int
+    idle: int
+    waiting: int
+
+
+@dataclass(frozen=True, slots=True)
 class Sources:
     """The sources of the values. All functions are fast and may be called from any thread.
 
@@ -38,6 +48,7 @@ class Sources:
     leases_lost: Callable[[], int]
     lanes_healed: Callable[[], int]
     slots: Callable[[], Iterable[Slots]]
+    connections: Callable[[], Connections]
     behind_s: Callable[[], Iterable[tuple[str, float]]]
     pool: Callable[[], Mapping[str, int]]
     sample: Callable[[], Iterable[Gauge]]
@@ -94,6 +105,10 @@ def _slots(name: str, meaning: str, of: Callable[[Slots], int]) -> Instrument:
         return [((slots.destination,), of(slots)) for slots in sources.slots()]
 
     return Instrument("gauge", name, "{slot}", _DESTINATION, meaning, values)
+
+
+def _connections(name: str, unit: str, meaning: str, of: Callable[[Connections], int]) -> Instrument:
+    return Instrument("gauge", name, unit, (), meaning, lambda sources: [((), of(sources.connections()))])
 
 
 def _pool(name: str, unit: str, meaning: str, key: str) -> Instrument:
@@ -213,6 +228,12 @@ INSTRUMENTS = (
         meaning="1 for the reason that limits sending: breaker open or half_open, or held by a Retry-After.",
         values=_breaker,
         combine=max,
+    ),
+    _connections("relay.connections.budget", "{connection}", "Most connections to receivers.", lambda c: c.budget),
+    _connections("relay.connections.busy", "{connection}", "Connections that carry a request.", lambda c: c.busy),
+    _connections("relay.connections.idle", "{connection}", "Connections that are kept alive.", lambda c: c.idle),
+    _connections(
+        "relay.connections.waiting", "{destination}", "Destinations in line for a connection.", lambda c: c.waiting
     ),
     _pool("relay.pool.connections", "{connection}", "Connections to the database.", "pool_size"),
     _pool("relay.pool.limit", "{connection}", "Maximum number of connections: database.pool_size.", "pool_max"),

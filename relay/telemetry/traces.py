@@ -109,6 +109,10 @@ class Attempt:
             self._span.set_attribute("error.type", settlement.failure.error_class.value)
             self._span.set_status(StatusCode.ERROR, settlement.failure.detail)
 
+    def record_release(self) -> None:
+        """Records that the job is released, and the attempt not charged."""
+        self._span.set_attribute("outbox.outcome", "released")
+
     def __enter__(self) -> Self:
         return self
 
@@ -116,7 +120,7 @@ class Attempt:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if kind is asyncio.CancelledError:
-            self._span.set_attribute("outbox.outcome", "released")
+            self.record_release()
         self._span.end()
 
 

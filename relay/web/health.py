@@ -13,8 +13,8 @@ from starlette.routing import Route
 
 from relay.database.schema.migration import Comparison
 
-# This loop reads files, so its progress does not show that the database answers.
-_WITHOUT_DATABASE = "reload"
+# These loops need no statement to succeed, so their progress does not show that the database answers.
+_WITHOUT_DATABASE = {"reload", "glance"}
 
 _FAULTS: Mapping[str, str] = {
     "database_away": "the database is unreachable",
@@ -108,7 +108,7 @@ class Health:
         """
         loops = self._replica.loops.values()
         since_s = time.monotonic() - self._stall_s
-        database_answers = any(each.succeeded_s > since_s for each in loops if each.name != _WITHOUT_DATABASE)
+        database_answers = any(each.succeeded_s > since_s for each in loops if each.name not in _WITHOUT_DATABASE)
         return [
             f"loop {each.name} has been stuck for {each.stuck_s:.0f} s"
             for each in loops

@@ -100,6 +100,11 @@ class Store:
         [found] = await self._database.transact(("first_due", {}))
         return rows.first_due(found)
 
+    async def newest_due(self, *, limit: int) -> list[str]:
+        """Returns the destinations that have a due job among the newest `limit` jobs, unless they are paused."""
+        [found] = await self._database.transact(("newest_due", {"limit": limit}))
+        return [name for (name,) in found]
+
     async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
         """Writes outcomes and advances their lanes, in one transaction and one round trip.
 

@@ -22,7 +22,6 @@ class Claimer:
         """Sends the claims that are due; returns the seconds until the next one."""
         for claim in self._policy.due_claims():
             jobs = await self._send(claim)
-            self._on_claimed(jobs, claim.began_s)
             idle = self._policy.flag_to_write(found=bool(jobs))
             if idle is not None:
                 await self._store.set_idle(idle=idle)
@@ -30,13 +29,16 @@ class Claimer:
         return self._policy.next_claim_in_s()
 
     async def _send(self, claim: ShortClaim | LongClaim) -> Sequence[Job]:
+        """The jobs are handed on before the policy ends their turn, since that gives back the slots kept for them."""
         if isinstance(claim, ShortClaim):
             jobs, more = await self._store.claim_few(claim.turn.name, width=claim.width)
+            self._on_claimed(jobs, claim.began_s)
             self._policy.on_short_claim(claim, jobs, more=more)
             return jobs
         if claim.totals:
             claimed = await self._store.claim_within(claim.totals, claim.ranges, payload_bytes=claim.payload_bytes)
         else:
             claimed = await self._store.claim(claim.ranges, payload_bytes=claim.payload_bytes)
+        self._on_claimed(claimed.jobs, claim.began_s)
         self._policy.on_long_claim(claim, claimed)
         return claimed.jobs

@@ -70,7 +70,7 @@ class ClaimPolicy:
     def wake(self, name: str) -> None:
         """Claims for a destination at once, since a job may be due. Ignores a name that this replica does not serve."""
         if schedule := self._schedules.get(name):
-            schedule.wake()
+            schedule.wake(self._clock())
             self._activate(name, schedule)
 
     def on_notify(self, payload: str) -> None:
@@ -81,6 +81,18 @@ class ClaimPolicy:
         else:
             self.wake(payload)
 
+    @property
+    def announced(self) -> bool:
+        """Whether a NOTIFY tells this replica of every job that an INSERT makes due."""
+        return self._flag.announces(self._clock())
+
+    def on_glanced(self, names: Sequence[str]) -> None:
+        """Claims for the destinations that have new due jobs, unless they have no free capacity."""
+        now_s = self._clock()
+        for name in names:
+            if (schedule := self._schedules.get(name)) and schedule.has_due(now_s):
+                self._activate(name, schedule)
+
     def _on_replaced(self, names: Sequence[str]) -> None:
         """Claims at once for new destinations, and no more for removed ones."""
         for name in names:
@@ -89,6 +101,8 @@ class ClaimPolicy:
                 self._active.pop(name, None)
             elif name not in self._schedules:
                 self._schedules[name] = self._active[name] = Schedule(self._poll_s)
+            elif self._schedules[name].parked:
+                self.wake(name)  # its new settings may allow more
         self._wake_loop("claim")
 
     def _activate(self, name: str, schedule: Schedule) -> None:
@@ -144,17 +158,28 @@ class ClaimPolicy:
         """Returns the destinations whose claim is due and that have free capacity; those that were woken come first."""
         now_s = self._clock()
         due = [(name, schedule) for name, schedule in self._active.items() if schedule.is_due(now_s)]
+        due.sort(key=lambda each: each[1].next_claim_s)
+        if len(due) > _MOST_DESTINATIONS:
+            # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
+            half = _MOST_DESTINATIONS // 2
+            due[half:] = sorted(due[half:], key=lambda each: -each[1].asked_s)
         turns: list[Turn] = []
-        for name, schedule in sorted(due, key=lambda each: each[1].next_claim_s):
+        for name, schedule in due:
             if len(turns) == _MOST_DESTINATIONS:
                 break
             schedule.begin_turn()
-            capacity = self._dispatcher.capacity(name)
-            if capacity.jobs and share(self._dispatcher, name, destinations=1) >= LARGEST_PAYLOAD:
-                turns.append(Turn(name, schedule, capacity))
+            # It goes last among equals, or the first 50 busy destinations would get every turn.
+            self._active[name] = self._active.pop(name)
+            turn = Turn(name, schedule, self._dispatcher.capacity(name))
+            if turn.capacity.jobs and share(self._dispatcher, name, destinations=1) >= LARGEST_PAYLOAD:
+                turns.append(turn)
+            elif not turn.capacity.jobs and self._dispatcher.will_wake(name):
+                # Each step of the claim loop reads all active schedules, and thousands of destinations may be broken.
+                schedule.park(now_s)
+                self._deactivate_if_resting(turn)
             else:
                 schedule.skip_turn(until_s=now_s + self._poll_s)
-                if capacity.jobs:
+                if turn.capacity.jobs:
                     self._dispatcher.report_backlog(name, more=True, retries=False, limit="payload")
         return turns
 

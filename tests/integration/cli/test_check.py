@@ -33,7 +33,8 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     result = await relay("check", "--json")
     assert (result.code, result.err) == (0, "")
     assert levels(result) == dict.fromkeys(
-        ["configuration", "database", "schema", "privileges", "clock", "tables", "registry", "listen"], "ok"
+        ["configuration", "connections", "database", "schema", "privileges", "clock", "tables", "registry", "listen"],
+        "ok",
     ) | {"served": "warning"}
     assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in findings(result)["configuration"][1]
     text = await relay("check")
@@ -301,3 +302,14 @@ async def _user(connection: Connection, database: str, grants: str) -> str:
     for grant in filter(None, grants.split("; ")):
         await connection.execute(sql.SQL("GRANT {} TO {}").format(sql.SQL(grant), name))
     return psycopg.conninfo.make_conninfo(database, user="newcomer")
+
+
+async def test_the_connection_budget_is_shown_and_a_destination_that_needs_more_is_named(
+    relay: Relay, configured: Path
+) -> None:
+    configure(configured, more="replica: {connection_budget: 80}\n")
+    shown = "a budget of 80 connections to receivers, as replica.connection_budget says"
+    assert findings(await relay("check", "--json"))["connections"] == ("ok", shown)
+    configure(configured, more="    max_in_flight: 71\nreplica: {connection_budget: 80}\n")
+    too_wide = f"search has a max_in_flight of 71, but one destination gets at most 70 of {shown}"
+    assert findings(await relay("check", "--json"))["connections"] == ("warning", too_wide)

@@ -39,6 +39,9 @@ class SlotClaimer:
     def capacity(self, _name: str) -> Capacity:
         return Capacity(self.free, self.free)
 
+    def will_wake(self, _name: str) -> bool:
+        return False
+
     def bytes_held(self, _name: str) -> int:
         return 0
 

@@ -179,3 +179,17 @@ async def test_beats_go_on_where_openssl_refuses_scrypt(
     one, two = Replica(connections, "one"), Replica(connections, "two")
     assert [await each.beat.step() for each in (one, two, two)] == [BEAT_S] * 3
     assert [each.msg for each in caplog.records] == ["fingerprints_failed"]
+
+
+async def test_every_destination_that_waits_for_the_budget_is_published(
+    connections: Database, connection: Connection
+) -> None:
+    one = Replica(connections, "one")
+    for number in range(600):
+        one.queues[f"other-{number}"] = queue = DestinationQueue(Destination(f"other-{number}", ""))
+        queue.short_of_slots = queue.backlog = True
+        one.fail(f"other-{number}")
+    await one.beat.step()
+    states = (await value(connection, "SELECT state FROM outbox.replica")).values()
+    assert [each["short_of"] for each in states] == ["connections"] * 600
+    assert sum("error" in each for each in states) == 500

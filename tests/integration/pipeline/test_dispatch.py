@@ -28,6 +28,7 @@ class Harness:
 
     destination: Destination = SHOP
     remaining_s: float = LEASE_S
+    connection_budget: int = 1_000
     running: dict[int, asyncio.Future[AttemptResult]] = field(default_factory=dict)
     most_running: int = 0
     settled: list[Settlement] = field(default_factory=list)
@@ -54,6 +55,7 @@ class Harness:
             remaining_s=lambda _job: self.remaining_s,
             wake=self.woken.append,
             payload_budget_bytes=1 << 30,
+            connection_budget=self.connection_budget,
             rng=random.Random(1),
         )
 

@@ -35,6 +35,7 @@ from tests.support.replica import Installation
 LOOPS = (
     "claim",
     "scout",
+    "glance",
     "beat",
     "settle",
     "renew",
@@ -141,8 +142,8 @@ async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
 ) -> None:
     await running.web.answers("/readyz", 200)
     for name in LOOPS:
-        # The reload loop reads files and needs no database.
-        if name != "reload":
+        # These loops need no database.
+        if name not in {"reload", "glance"}:
             running.stall(name)
     await running.web.answers("/readyz", 503, text="loop sample has made no progress")
     stuck = running.replica.loops["claim"]

@@ -25,19 +25,47 @@ pytestmark = pytest.mark.timeout(180)
 
 SLOTS = 64
 BLOCKED_S = 2 * LEASE_S
+# On a slow machine an attempt may miss its deadline.
+_NOT_SENT = "SELECT DISTINCT detail FROM outbox.attempt WHERE error_class NOT IN ('deadline', 'lease_expired')"
 # A call that does not return, in the thread of the loop: a handler of a signal runs there.
 _BLOCKS = f"import signal, time; signal.signal(signal.SIGUSR1, lambda *_: time.sleep({BLOCKED_S}))"
 
 
 @pytest.mark.quick
-async def test_without_descriptors_attempts_fail_and_are_retried(bench: Bench, report: Report) -> None:
+async def test_with_few_descriptors_no_attempt_fails(bench: Bench, report: Report) -> None:
     bench.receiver.answer = slow
     await bench.insert(200)
     process = bench.start("ulimit -n 48; exec")
     await bench.all_done(process)
-    details = await column(bench.connection, "SELECT DISTINCT detail FROM outbox.attempt")
-    assert any("Too many open files" in detail for detail in details), details
+    assert await column(bench.connection, _NOT_SENT) == []
     recovery_s = await bench.recovers()
+    assert await bench.ends(process) == 0
+    report(await bench.judged(), recovery_s, BACK_S)
+
+
+@contextmanager
+def few_ports() -> Iterator[None]:
+    """Leaves 20 local ports to the network of `namespace.enter`."""
+    ports = Path("/proc/sys/net/ipv4/ip_local_port_range")
+    usual = ports.read_text()
+    ports.write_text("61000 61019")
+    try:
+        yield
+    finally:
+        ports.write_text(usual)
+
+
+@pytest.mark.quick
+async def test_with_few_local_ports_no_attempt_fails(bench: Bench, report: Report) -> None:
+    bench.receiver.answer = slow
+    process = bench.start()
+    await bench.recovers(within_s=60)
+    with few_ports():
+        await bench.insert(200)
+        await bench.all_done(process)
+        recovery_s = await bench.recovers()
+    assert await column(bench.connection, _NOT_SENT) == []
+    assert bench.log.count('"resources_exhausted", "resource": "local ports"') == 1
     assert await bench.ends(process) == 0
     report(await bench.judged(), recovery_s, BACK_S)
 

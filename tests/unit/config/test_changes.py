@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from relay.config.changes import Configuration, difference, digest, live, needs_restart
+from relay.config import load
+from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
 from relay.errors import ConfigError
 from tests.unit.config.conftest import SECRET, Load
 
@@ -115,3 +116,16 @@ def test_a_change_that_is_valid_only_after_a_restart_is_refused(loaded: Load) ->
         ConfigError, match=r"defaults\.deadline_s: 70 s \+ 5 s must be less than replica\.lease_s, 60 s"
     ):
         live(wanted, running)
+
+
+@pytest.mark.parametrize("changed", ["relay.yaml", "secret", "ca.pem"])
+def test_a_configuration_is_current_until_one_of_its_files_changes(tmp_path: Path, changed: str) -> None:
+    (tmp_path / "secret").write_text(SECRET)
+    (tmp_path / "ca.pem").write_text("one")
+    own = f"secrets: [{{file: {tmp_path}/secret}}], tls: {{ca_file: {tmp_path}/ca.pem}}"
+    (tmp_path / "relay.yaml").write_text(f"destinations: {{a: {{url: https://a.example/, {own}}}}}")
+    settings = load(tmp_path / "relay.yaml", {"RELAY_DATABASE_DSN": "dbname=shop"})
+    loaded = Configuration(settings, settings.resolved_destinations())
+    assert is_current(loaded)
+    (tmp_path / changed).write_text("two")
+    assert not is_current(loaded)

@@ -25,6 +25,7 @@ class Surroundings:
     retries_free: int = 1_000
     budget_bytes: int = 64 * MIB
     held: dict[str, int] = field(default_factory=dict)
+    in_line: set[str] = field(default_factory=set)
     poll_s: float = 1.0
     notify: bool = True
     hears: bool = True
@@ -50,6 +51,9 @@ class Surroundings:
     def capacity(self, name: str) -> Capacity:
         free = min(self.free, self.served[name].max_in_flight_total or self.free)
         return Capacity(free, min(free, self.retries_free))
+
+    def will_wake(self, name: str) -> bool:
+        return name in self.in_line
 
     def bytes_held(self, name: str) -> int:
         return self.held.get(name, 0)

@@ -438,3 +438,38 @@ def test_a_flag_that_could_not_be_written_is_asked_for_again() -> None:
 def test_without_notify_the_flag_is_never_raised() -> None:
     replica = Replica(notify=False)
     assert [replica.write_flag(found=False) for _ in range(2)] == [False, None]
+
+
+def test_a_destination_in_line_gets_no_turns_until_it_is_woken() -> None:
+    replica = Replica(free=0, in_line={"shop"})
+    assert (list(replica.policy.due_claims()), replica.policy.next_claim_in_s()) == ([], math.inf)
+    replica.free = 1
+    replica.policy.wake("shop")
+    assert names(replica.plan()) == ["shop"]
+
+
+def test_the_scout_gives_a_destination_in_line_a_turn_at_first_and_then_once_a_minute() -> None:
+    replica, turns = Replica(free=0, in_line={"shop"}), []
+    for second in range(100):
+        assert list(replica.policy.due_claims()) == []
+        replica.scout()
+        turns += [second] if replica.policy.next_claim_in_s() == 0 else []
+        replica.now_s += 1
+    assert turns == [0, 61]
+
+
+def test_a_new_job_does_not_wait_for_the_first_claims_of_all_destinations() -> None:
+    replica = Replica([replace(SHOP, name=f"shop-{number}") for number in range(1_000)])
+    replica.policy.wake("shop-999")
+    assert "shop-999" in names(replica.plan())
+
+
+def test_destinations_that_are_always_woken_leave_turns_to_the_others() -> None:
+    replica, served = Replica([replace(SHOP, name=f"shop-{number}") for number in range(200)]), set()
+    for _ in range(8):
+        claim = replica.plan()
+        replica.answer(claim)
+        served.update(names(claim))
+        for name in names(claim):
+            replica.policy.wake(name)
+    assert len(served) == 200

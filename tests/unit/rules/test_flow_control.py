@@ -520,3 +520,14 @@ class AnyHistory(RuleBasedStateMachine):
 
 AnyHistory.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
 TestAnyHistory = AnyHistory.TestCase
+
+
+def test_after_a_shortage_jobs_start_only_in_place_of_others_for_a_second() -> None:
+    flow = FlowControl(64)
+    for _ in range(64):
+        flow.take(0.0)
+    for _ in range(40):
+        flow.finish("shortage", 0.0, 0.0)
+    assert (flow.state(0.0), flow.free(0.0), flow.next_change_s(0.25)) == ("closed", 0, 0.75)
+    flow.finish("success", 0.5, 0.0)
+    assert (flow.free(0.5), flow.free(1.0)) == (1, 41)

@@ -4,12 +4,18 @@
 -- locks   none.
 -- index   replica_pkey: one row for each replica.
 -- order   name.
-SELECT n.name, count(*)::integer AS replicas,
-       coalesce(jsonb_agg(r.state -> n.name) FILTER (WHERE r.state ? n.name), '[]') AS states,
+SELECT n.name, count(*) FILTER (WHERE n.state IS NULL)::integer AS replicas,
+       coalesce(jsonb_agg(n.state) FILTER (WHERE n.state IS NOT NULL), '[]') AS states,
        extract(epoch FROM now())::float8 AS now_epoch_s
   FROM outbox.replica r
- CROSS JOIN LATERAL unnest(r.destinations) AS n (name)
+ CROSS JOIN LATERAL (
+       -- A look-up in `state` for each name would decompress the whole value each time.
+       SELECT d.name, NULL::jsonb AS state FROM unnest(r.destinations) AS d (name)
+        UNION ALL
+       SELECT s.key, s.value FROM jsonb_each(r.state) s
+       ) n
  WHERE r.seen_at > now() - interval '15 s'
    AND (%(destinations)s::text[] IS NULL OR n.name = ANY (%(destinations)s::text[]))
  GROUP BY n.name
+HAVING bool_or(n.state IS NULL)
  ORDER BY n.name

@@ -1,0 +1,85 @@
+"""Applies the rule of fair slots to the queues of a dispatcher."""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable
+
+from relay.model.claim import Capacity
+from relay.pipeline.queue import DestinationQueue
+from relay.rules.fair_slots import RECENT_S, FairSlots
+from relay.rules.flow_control import Signal
+
+
+class SharedSlots:
+    """The slots of the connection budget. A queue holds one for each request in flight.
+
+    It holds spare ones from when a claim is planned until that claim has returned. Otherwise the destinations of one
+    claim would all count on the same free slots, and their jobs would have to be released. `on_admitted` gets the name
+    of a destination that waited in line and now holds a slot.
+    """
+
+    def __init__(self, size: int, *, on_admitted: Callable[[str], None]) -> None:
+        #: The rule. Other threads may read its counts.
+        self.rule = FairSlots(size)
+        self._on_admitted = on_admitted
+        self._timer: asyncio.TimerHandle | None = None
+
+    def reserve(self, queue: DestinationQueue, now_s: float) -> Capacity:
+        """Takes the slots for a claim, as far as the rule grants them; returns how many jobs may be claimed."""
+        account = queue.account
+        wanted = max(0, queue.flow.free(now_s) - queue.spare_slots)
+        queue.short_of_slots = self._take(queue, wanted, now_s) < wanted
+        if not queue.short_of_slots:
+            return queue.capacity(now_s)
+        # Due jobs may be left, so the end of a request has to ask for another claim.
+        queue.backlog = True
+        ahead = account.held > 0 and not account.fails and now_s - account.answered_s <= RECENT_S
+        return queue.capacity(now_s, slots=queue.spare_slots, ahead=ahead)
+
+    def end_claim(self, queue: DestinationQueue) -> None:
+        """Gives back the slots that no request has taken."""
+        if spare := queue.spare_slots:
+            self.rule.give_back(queue.account, spare)
+            self._admit(time.monotonic())
+
+    def take_one(self, queue: DestinationQueue, now_s: float) -> bool:
+        """Whether the queue has a slot for one more request, or gets it."""
+        return queue.spare_slots > 0 or self._take(queue, 1, now_s) > 0
+
+    def has_one(self, queue: DestinationQueue, now_s: float) -> bool:
+        """Whether `take_one` would succeed now."""
+        return queue.spare_slots > 0 or self.rule.available(queue.account, now_s) > 0
+
+    def finish(self, queue: DestinationQueue, outcome: Signal, now_s: float) -> None:
+        """Gives back the slot of a request that has ended."""
+        rule = self.rule
+        rule.record(queue.account, outcome, now_s)
+        rule.give_back(queue.account, 1)
+        if rule.waiting:
+            self._admit(now_s)
+
+    def forget(self, queues: Iterable[DestinationQueue]) -> None:
+        """Leaves destinations that are no longer served only the slots of their open requests."""
+        for queue in queues:
+            self.rule.forget(queue.account)
+            self.rule.give_back(queue.account, queue.spare_slots)
+        self._admit(time.monotonic())
+
+    def _take(self, queue: DestinationQueue, wanted: int, now_s: float) -> int:
+        granted = self.rule.take(queue.account, wanted, now_s)
+        if not granted:
+            self._set_timer(now_s)
+        return granted
+
+    def _admit(self, now_s: float) -> None:
+        for account in self.rule.admit(now_s):
+            self._on_admitted(account.name)
+        self._set_timer(now_s)
+
+    def _set_timer(self, now_s: float) -> None:
+        if self._timer is None and (wait_s := self.rule.next_round_in_s(now_s)) is not None:
+            self._timer = asyncio.get_running_loop().call_later(wait_s, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._admit(time.monotonic())

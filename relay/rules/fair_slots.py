@@ -1,0 +1,235 @@
+"""How the destinations of one replica share its connection budget. Each request in flight takes one slot of it.
+
+No request is ever cut off to free its slot, and a receiver that hangs keeps the slot for a whole deadline. So the rule
+keeps parts of the budget free for the destinations that have not asked yet. What a destination gets depends on its
+standing:
+
+| standing  | its last attempt                                                |
+|-----------|-----------------------------------------------------------------|
+| answering | succeeded (`relay.rules.flow_control.signal`)                   |
+| untried   | there was none                                                  |
+| faltering | failed, but one of the two before it succeeded                  |
+| failing   | failed otherwise                                                |
+
+**The first slot** of a destination may be any free one, with two exceptions. Faltering and failing destinations
+together get at most a quarter of the budget, and hold at most seven eighths together with the untried ones. The quarter
+does not count the slots that they had before they failed, or destinations that fail now and then could fill it for
+good. A destination that gets no first slot waits in the line of its standing, and the lines take turns. Each line is
+served in order, but that of the untried serves the latest first: any number of old backlogs may belong to receivers
+that hang.
+
+**Further slots** never come from the last eighth.
+
+| the destination                   | gets them while                                                             |
+|-----------------------------------|-----------------------------------------------------------------------------|
+| falters or fails                  | a quarter is free, and such destinations have got less than a quarter       |
+| has had an answer within a second | a quarter is free; beyond that, up to an equal share                        |
+| is any other                      | a quarter is free, and the others that do not fail hold less than a quarter |
+
+**A crowd** is more than 16 faltering or failing destinations. Their attempts would keep the replica and the database
+busy, so each of them gets one slot at a time, and together they get 50 a second, not counting those that succeed. More
+destinations are then likely to be broken, so one without an answer within a second gets at most four slots. An untried
+one gets two, and no more while it holds any.
+"""
+
+import math
+from collections import OrderedDict
+from typing import Literal
+
+from relay.rules.flow_control import Signal
+
+Standing = Literal["answering", "untried", "faltering", "failing"]
+
+RECENT_S = 1.0
+FALTERS = 2  # failures in a row
+CROWD_ABOVE = 16
+SLOTS_IN_CROWD = 4
+# With a single slot, each claim of one job would be followed by another that finds none.
+UNTRIED_IN_CROWD = 2
+# A crowd gets its slots in rounds, so that its jobs share claims and settles.
+ROUND_S = 0.2
+SLOTS_A_ROUND = 10
+
+
+def most_for_one(size: int) -> int:
+    """The slots that a destination can hold of a budget of `size`, if no other needs any."""
+    return size - size // 8
+
+
+class Account:
+    """What the rule knows of one destination. Only `FairSlots` changes it."""
+
+    __slots__ = ("answered_s", "fails", "falters_left", "held", "held_of_quarter", "name", "standing", "waits")
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.held = 0
+        #: How many of these it got since it began to fail.
+        self.held_of_quarter = 0
+        self.standing: Standing = "untried"
+        #: Whether the standing is faltering or failing.
+        self.fails = False
+        #: Whether it is in line for its first slot.
+        self.waits = False
+        self.answered_s = -math.inf
+        self.falters_left = 0
+
+
+class FairSlots:
+    """The rule above, for a budget of at least 8 slots. `now_s` is any monotonic clock in seconds.
+
+    `admit` has to follow each `give_back`, `record` and `forget` before the next `take`, or that could pass the lines.
+    """
+
+    def __init__(self, size: int) -> None:
+        self.size = size
+        #: The slots that all destinations hold.
+        self.held = 0
+        #: The destinations that are in line.
+        self.waiting = 0
+        self._quarter = size // 4
+        self._quarter_left = self._quarter
+        self._most = most_for_one(size)
+        self._held_untried = self._held_failing = 0
+        self._holders = self._failing = 0
+        # The line that was served longest ago comes first.
+        self._lines: dict[Standing, OrderedDict[Account, None]] = {
+            standing: OrderedDict() for standing in ("answering", "untried", "faltering", "failing")
+        }
+        self._round_left = SLOTS_A_ROUND
+        self._next_round_s = -math.inf
+
+    @property
+    def crowded(self) -> bool:
+        """Whether the faltering and failing destinations are a crowd."""
+        return self._failing > CROWD_ABOVE
+
+    def available(self, account: Account, now_s: float) -> int:
+        """How many more slots the destination would get now."""
+        if not account.held and (self._lines[account.standing] or not self._has_first(account.standing)):
+            return 0
+        return max(account.held, 1, self._most_of(account, now_s)) - account.held
+
+    def take(self, account: Account, wanted: int, now_s: float) -> int:
+        """Gives the destination up to `wanted` more slots, and returns how many. Without any slot it waits in line."""
+        granted = min(wanted, self.available(account, now_s))
+        if granted:
+            self._grant(account, granted)
+        elif wanted and not account.held:
+            line = self._lines[account.standing]
+            self.waiting += not account.waits
+            account.waits, line[account] = True, None
+            if account.standing == "untried":
+                line.move_to_end(account, last=False)
+        return granted
+
+    def give_back(self, account: Account, slots: int) -> None:
+        """Takes back slots that the destination holds."""
+        self._count(account, -slots)
+        if account.held_of_quarter > account.held:
+            self._set_part(account, account.held)
+
+    def record(self, account: Account, outcome: Signal, now_s: float) -> None:
+        """Sets the standing of a destination by the outcome of an attempt, whose slot it still holds."""
+        if outcome == "success":
+            account.answered_s, account.falters_left = now_s, FALTERS
+            if account.standing != "answering":
+                # So a crowd that recovers is not held to the pace of one that fails.
+                self._round_left += account.fails and self.crowded
+                self._stand(account, "answering")
+        elif outcome in {"failure", "outage"}:
+            self._stand(account, "faltering" if account.falters_left else "failing")
+            account.falters_left = max(0, account.falters_left - 1)
+
+    def forget(self, account: Account) -> None:
+        """Takes a destination out of its line, and makes it untried. It keeps its slots."""
+        if account.waits:
+            self._leave_line(account)
+        account.answered_s, account.falters_left = -math.inf, 0
+        self._stand(account, "untried")
+
+    def admit(self, now_s: float) -> list[Account]:
+        """Gives free slots to the destinations in line, one to each, and returns these destinations."""
+        if now_s >= self._next_round_s:
+            self._round_left, self._next_round_s = SLOTS_A_ROUND, now_s + ROUND_S
+        admitted = []
+        while self.waiting and (standing := self._next_line()) is not None:
+            line = self._lines[standing] = self._lines.pop(standing)
+            account = next(iter(line))
+            self._leave_line(account)
+            self._grant(account, 1)
+            admitted.append(account)
+        return admitted
+
+    def next_round_in_s(self, now_s: float) -> float | None:
+        """The seconds until `admit` may find more without a slot being given back; None if it will not."""
+        if self._round_left > 0 or not (self._lines["faltering"] or self._lines["failing"]):
+            return None
+        return max(0.0, self._next_round_s - now_s)
+
+    def _next_line(self) -> Standing | None:
+        for standing, line in self._lines.items():
+            if line and self._has_first(standing):
+                return standing
+        return None
+
+    def _has_first(self, standing: Standing) -> bool:
+        """Whether a first slot is free for a destination of this standing."""
+        if self.held >= self.size:
+            return False
+        if standing == "answering":
+            return True
+        if self._held_untried + self._held_failing >= self._most:
+            return False
+        return standing == "untried" or (self._quarter_left > 0 and (self._round_left > 0 or not self.crowded))
+
+    def _most_of(self, account: Account, now_s: float) -> int:
+        """How many slots the destination may hold, by the table of further slots."""
+        others = self.held - account.held
+        ample = self.size - self._quarter - others
+        if account.fails:
+            return 0 if self.crowded else min(ample, account.held + self._quarter_left)
+        if now_s - account.answered_s <= RECENT_S:
+            equal_share = self._most // (self._holders + (not account.held))
+            return max(ample, min(equal_share, self._most - others))
+        if others - self._held_failing >= self._quarter:
+            return 0
+        if not self.crowded:
+            return ample
+        if account.standing == "untried":
+            return 0 if account.held else min(ample, UNTRIED_IN_CROWD)
+        return min(ample, SLOTS_IN_CROWD)
+
+    def _grant(self, account: Account, slots: int) -> None:
+        if account.fails:
+            self._round_left -= self.crowded
+            self._set_part(account, account.held_of_quarter + slots)
+        self._count(account, slots)
+
+    def _set_part(self, account: Account, held_of_quarter: int) -> None:
+        self._quarter_left += account.held_of_quarter - held_of_quarter
+        account.held_of_quarter = held_of_quarter
+
+    def _count(self, account: Account, change: int) -> None:
+        before = account.held
+        account.held += change
+        self.held += change
+        self._holders += (account.held > 0) - (before > 0)
+        if account.fails:
+            self._held_failing += change
+        elif account.standing == "untried":
+            self._held_untried += change
+
+    def _stand(self, account: Account, standing: Standing) -> None:
+        held, fails = account.held, standing in {"faltering", "failing"}
+        self._count(account, -held)
+        self._failing += fails - account.fails
+        account.standing, account.fails = standing, fails
+        self._count(account, held)
+        if not fails:
+            self._set_part(account, 0)
+
+    def _leave_line(self, account: Account) -> None:
+        del self._lines[account.standing][account]
+        account.waits = False
+        self.waiting -= 1

@@ -1,0 +1,151 @@
+"""Of 5,000 destinations, 1,000 hang and 1,000 refuse connections. The control has only the 3,000 healthy ones."""
+
+import asyncio
+import contextlib
+import itertools
+import random
+import statistics
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from relay.local.sandbox import Sandbox
+from tests.stress.crowd.run import PATIENCE_S, Destinations, Run, running
+from tests.support.postgres import Postgres
+
+_NAMES = [f"d-{number:04}" for number in range(5_000)]
+_HEALTHY = [name for number, name in enumerate(_NAMES) if number % 5 > 1]
+CROWD = Destinations(_HEALTHY, hanging=_NAMES[0::5], refusing=_NAMES[1::5])
+CONTROL = Destinations(_HEALTHY)
+_JOINED = "SELECT count(*) > 0 FROM outbox.replica"
+_FAILED = "SELECT count(DISTINCT j.destination) FROM outbox.attempt a JOIN outbox.job j ON j.id = a.job_id"
+_OWN_FAULTS = "SELECT count(*) FROM outbox.attempt WHERE detail LIKE '%Too many open files'"
+_RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
+
+
+@dataclass(frozen=True)
+class Plan:
+    """Healthy destinations get `per_s` jobs a second. Once all broken ones have failed, `turns` are measured.
+
+    The turns together are longer than the deadline, so no request from before them is open at their end.
+    """
+
+    hard_limit: int
+    deadline_s: float
+    backlog: int
+    per_s: int
+    turns: int
+    turn_s: float
+
+
+@dataclass(frozen=True)
+class Measured:
+    """One replica. The times are those of healthy jobs, and all but `first_longest_s` are from the turns."""
+
+    first_longest_s: float
+    p50_ms: float
+    p99_ms: float
+    p99_of_turns_ms: list[float]
+    postgres_ms_a_job: float
+    healthy_attempts_failed: int
+    attempts_without_a_file: int
+    most_files: int
+    hanging_at_the_end: int
+
+
+async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Destinations) -> list[Measured]:
+    """Runs a replica for each side, all at the same time and with the same healthy jobs."""
+    async with contextlib.AsyncExitStack() as stack:
+        limits = {"backlog": plan.backlog, "hard_limit": plan.hard_limit}
+        defaults = {"deadline_s": plan.deadline_s}
+        runs = [
+            await stack.enter_async_context(running(sandbox, postgres, s, **limits, defaults=defaults)) for s in sides
+        ]
+        for run in runs:
+            await run.until(_JOINED)
+        names = itertools.cycle(random.Random(1).sample(_HEALTHY, len(_HEALTHY)))
+        failed = asyncio.create_task(_all_have_failed(runs, plan))
+        first = await _produce(runs, names, plan, until=failed.done)
+        await failed
+        before_s = [await run.postgres_s() for run in runs]
+        turns = []
+        for _ in range(plan.turns):
+            until_s = time.monotonic() + plan.turn_s
+            turns.append(await _produce(runs, names, plan, until=lambda until_s=until_s: time.monotonic() > until_s))
+        hanging = [await run.value(_RUNNING, list(run.destinations.hanging)) for run in runs]
+        spent_s = [await run.postgres_s() - before for run, before in zip(runs, before_s, strict=True)]
+        return [
+            await _measured(run, plan, first[n], [turn[n] for turn in turns], spent_s[n], hanging[n])
+            for n, run in enumerate(runs)
+        ]
+
+
+async def _all_have_failed(runs: Sequence[Run], plan: Plan) -> None:
+    """Returns when each broken destination has failed, which takes at least a deadline. A control waits as long."""
+    for _ in range(round(plan.deadline_s)):
+        await asyncio.sleep(1)
+        for run in runs:
+            run.count_files()
+    async with asyncio.timeout(PATIENCE_S):
+        for run in runs:
+            while await run.value(_FAILED) < len(run.destinations.hanging) + len(run.destinations.refusing):
+                await asyncio.sleep(0.5)
+
+
+async def _produce(runs: Sequence[Run], names: Iterator[str], plan: Plan, until: Callable[[], bool]) -> list[list[int]]:
+    """Commits one job at a time in each run; returns their ids for each run."""
+    ids: list[list[int]] = [[] for _ in runs]
+    next_s = time.monotonic()
+    while not until():
+        name = next(names)
+        for run, own in zip(runs, ids, strict=True):
+            own.extend(await run.commit(name))
+        next_s = max(next_s + 1 / plan.per_s, time.monotonic() - 0.05)
+        await asyncio.sleep(next_s - time.monotonic())
+    return ids
+
+
+async def _measured(
+    run: Run,
+    plan: Plan,
+    first: Sequence[int],
+    turns: Sequence[Sequence[int]],
+    postgres_s: float,
+    hanging_at_the_end: int,
+) -> Measured:
+    jobs = [id_ for turn in turns for id_ in turn]
+    waits_s = dict(zip([*first, *jobs], await run.waits_s([*first, *jobs], plan.deadline_s), strict=True))
+    run.count_files()
+
+    def p99_ms(ids: Sequence[int]) -> float:
+        return round(1000 * sorted(waits_s[id_] for id_ in ids)[int(0.99 * len(ids))], 1)
+
+    return Measured(
+        first_longest_s=round(max(waits_s[id_] for id_ in first), 2),
+        p50_ms=round(1000 * statistics.median(waits_s[id_] for id_ in jobs), 1),
+        p99_ms=p99_ms(jobs),
+        p99_of_turns_ms=[p99_ms(turn) for turn in turns if turn],
+        postgres_ms_a_job=round(1000 * postgres_s / len(jobs), 2),
+        healthy_attempts_failed=await run.charged(),
+        attempts_without_a_file=await run.value(_OWN_FAULTS),
+        most_files=run.most_files,
+        hanging_at_the_end=hanging_at_the_end,
+    )
+
+
+def faults(plan: Plan, crowd: Measured, control: Measured, *, by_turns: bool) -> list[str]:
+    """What does not hold. `by_turns`, the p99 has to be kept in one turn, since noise can spoil any but not all."""
+    pairs = zip(crowd.p99_of_turns_ms, control.p99_of_turns_ms, strict=True)
+    late = all(
+        ms > max(2 * usual, usual + 50) for ms, usual in (pairs if by_turns else [(crowd.p99_ms, control.p99_ms)])
+    )
+    checks = {
+        "a healthy job lost an attempt": crowd.healthy_attempts_failed > 0,
+        "an attempt was charged for the replica's lack of files": crowd.attempts_without_a_file > 0,
+        "hanging destinations that have failed hold over a quarter of the files": crowd.hanging_at_the_end
+        > plan.hard_limit / 4,
+        "a healthy job waited longer than a deadline": crowd.first_longest_s
+        > plan.deadline_s + control.first_longest_s,
+        "the p99 of healthy jobs is more than twice the control's, and more than 50 ms above it": late,
+    }
+    return [f"with {plan.hard_limit} files, {sentence}" for sentence, broken in checks.items() if broken]

@@ -1,0 +1,119 @@
+"""A replica's connection budget, and what happens when it runs out of file descriptors all the same."""
+
+import asyncio
+import json
+import resource
+import sys
+from collections import Counter
+
+import pytest
+from aiohttp import web
+
+from tests.conftest import Connection
+from tests.support.receiver import Arrival, Receiver, accept
+from tests.support.replica import PATIENCE_S, Installation
+from tests.support.table import rows, until, value
+
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
+ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"
+linux = pytest.mark.skipif(sys.platform != "linux", reason="reads and sets the limits of another process")
+
+
+async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_jobs_name_the_budget(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    released = asyncio.Event()
+
+    async def answer(arrival: Arrival) -> web.StreamResponse:
+        if arrival.path == "/hangs":
+            await released.wait()
+        return await accept(arrival)
+
+    receiver.answer = answer
+    hanging = {f"hangs-{number}": {"url": receiver.url("/hangs")} for number in range(20)}
+    installation.configure({"shop": {"url": receiver.url()}, **hanging}, replica={"connection_budget": 16})
+    assert (await installation.command("sync")).code == 0
+    await connection.execute(INSERT, ("shop", 1))
+    await installation.start()
+    await until(connection, ALL_DONE, "shop")
+    for name in hanging:
+        await connection.execute(INSERT, (name, 20))
+    await receiver.wait_arrived(1 + 14)
+    await connection.execute(INSERT, ("shop", 50))
+    await until(connection, ALL_DONE, "shop")
+    assert Counter(each.path for each in receiver.arrivals) == {"/hook": 51, "/hangs": 14}
+
+    waits = "SELECT count(*) = 20 FROM outbox.replica, jsonb_each(state) WHERE key <> 'shop' AND value ? 'short_of'"
+    await until(connection, waits)
+    job = await value(connection, "SELECT max(id) FROM outbox.job WHERE status = 'pending'")
+    for command in (("status",), ("job", "show", str(job))):
+        assert "wait for a slot of a replica's connection_budget" in (await installation.command(*command)).output
+
+    released.set()
+    await until(connection, ALL_DONE, "%")
+    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
+
+
+async def test_many_more_busy_destinations_than_slots_all_get_their_jobs_in_order(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    names = [f"shop-{number}" for number in range(60)]
+    installation.configure(
+        {name: {"url": receiver.url(f"/{name}")} for name in names}, replica={"connection_budget": 8}
+    )
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+        " SELECT 't', name, 'order-' || n %% 2, '{}' FROM generate_series(1, 6) n, unnest(%s::text[]) name",
+        (names,),
+    )
+    await installation.start()
+    await until(connection, ALL_DONE, "%")
+    assert len(receiver.arrivals) == 6 * len(names)
+    last: dict[tuple[str, str], int] = {}
+    for each in receiver.arrivals:
+        lane = each.path, each.headers["Relay-Entity-Key"]
+        assert each.sequence > last.get(lane, 0)
+        last[lane] = each.sequence
+
+
+@linux
+async def test_a_replica_raises_its_soft_limit_of_files_as_far_as_its_budget_needs(
+    installation: Installation, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, replica={"connection_budget": 640})
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    script = f'ulimit -Sn 256 && exec "{sys.executable}" -m relay run'
+    process = await asyncio.create_subprocess_shell(
+        script, env=installation.environment, stderr=asyncio.subprocess.PIPE
+    )
+    try:
+        assert process.stderr is not None
+        async with asyncio.timeout(PATIENCE_S):
+            while (started := json.loads(await process.stderr.readline()))["event"] != "replica_started":
+                pass
+        assert started["connection_budget"] == 640
+        assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE) == (640 + 40 + 68, hard)
+    finally:
+        process.kill()
+        await process.communicate()
+
+
+@linux
+async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logged_once(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url(), "failing_after_s": 0.001}})
+    assert (await installation.command("sync")).code == 0
+    replica = await installation.start()
+    await until(connection, "SELECT count(*) = 1 FROM outbox.replica")
+    soft, hard = resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE, (3, hard))
+    await connection.execute(INSERT, ("shop", 30))
+    assert "ulimit -n" in (await replica.event("resources_exhausted", resource="file descriptors"))["advice"]
+    await until(connection, "SELECT min(claims) >= 2 FROM outbox.job")
+    resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE, (soft, hard))
+    await until(connection, ALL_DONE, "shop")
+    assert {each.headers["Relay-Attempt"] for each in receiver.arrivals} == {"1"}
+    assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 0
+    assert await rows(connection, "SELECT failing_since FROM outbox.destination") == [(None,)]
+    assert (len(replica.logged("resources_exhausted")), replica.logged("breaker_opened")) == (1, [])

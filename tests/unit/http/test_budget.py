@@ -1,0 +1,186 @@
+"""The sender stays within its budget, and tells a lack of its own from a fault of the receiver."""
+
+import asyncio
+import errno
+import os
+import socket
+import ssl
+import threading
+from pathlib import Path
+from typing import NoReturn
+
+import pytest
+
+from relay.errors import ShortageError
+from relay.http import dial
+from relay.http.limits import memory_bytes
+from relay.http.resolver import Resolver
+from relay.http.sender import Sender
+from relay.http.shortage import raise_if_no_port, shortage
+from relay.model.delivery import Answer
+from relay.model.destination import OAuth2
+from tests.unit.http.receiver import HEADERS, keep_answering, receiving
+from tests.unit.http.test_names import Names, names, send
+
+__all__ = ["names"]
+PATIENCE_S = 30
+
+
+def no_descriptor(*_arguments: object, **_options: object) -> NoReturn:
+    raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+
+
+async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(names: Names) -> None:
+    async with Sender(8) as sender, receiving(keep_answering) as receiver:
+        for number in (*range(8), 0, 8):
+            assert isinstance(await send(sender, receiver, f"{number}.test"), Answer)
+        await asyncio.wait_for(receiver.connections[1].lost.wait(), PATIENCE_S)
+        assert [each.number for each in receiver.connections if each.lost.is_set()] == [2]
+        assert (len(names.asked), sender.pool.busy, len(sender.pool.idle)) == (9, 0, 8)
+
+
+async def test_a_connection_that_the_receiver_closes_no_longer_counts(sender: Sender) -> None:
+    async with receiving(keep_answering) as receiver:
+        await sender.send(receiver.destination(), HEADERS, b"{}")
+        assert len(sender.pool.idle) == 1
+    async with asyncio.timeout(PATIENCE_S):
+        while sender.pool.idle:
+            await asyncio.sleep(0)
+
+
+async def test_without_spare_sockets_addresses_are_tried_in_turn(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dial, "STAGGER_S", 3_600.0)
+    async with Sender(8) as sender, receiving(keep_answering) as receiver:
+        with (
+            socket.create_server(("127.0.0.6", receiver.port), backlog=0) as silent,
+            socket.create_connection(silent.getsockname()),
+        ):
+            names.answers["slow.test"] = ["127.0.0.6", "127.0.0.1"]
+            monkeypatch.setattr(dial.random, "sample", lambda addresses, _number: addresses)
+            result = await send(sender, receiver, "slow.test", deadline_s=PATIENCE_S, connect_timeout_s=PATIENCE_S)
+    assert isinstance(result, Answer)
+
+
+async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: Names) -> None:
+    resolver = Resolver(16_384)
+    hanging = [asyncio.create_task(resolver.resolve(f"hangs.{number}.test")) for number in range(1_000)]
+    await asyncio.sleep(0)
+    assert await resolver.resolve("new.test") == ["127.0.0.1"]
+    assert not any(each.done() for each in hanging)
+    names.released.set()
+    await asyncio.gather(*hanging)
+
+
+async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
+    names: Names, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.http.resolver.FRESH_S", 0.0)
+    resolver, hanging = Resolver(8), []
+
+    async def hang(number: int) -> None:
+        for _ in range(number):
+            hanging.append(asyncio.create_task(resolver.resolve(f"hangs.{len(hanging)}.test")))
+        await asyncio.sleep(0)
+
+    await resolver.resolve("found.test")
+    names.answers["failed.test"] = []
+    with pytest.raises(socket.gaierror):
+        await resolver.resolve("failed.test")
+    await hang(4)
+    with pytest.raises(ShortageError, match="name look-ups"):
+        await resolver.resolve("failed.test")
+    await hang(3)
+    with pytest.raises(ShortageError, match="name look-ups"):
+        await resolver.resolve("new.test")
+    while "found.test" in resolver._shared:
+        await asyncio.sleep(0)
+    assert await resolver.resolve("found.test") == ["127.0.0.1"]
+    names.released.set()
+    await asyncio.gather(*hanging)
+    assert await resolver.resolve("new.test") == ["127.0.0.1"]
+
+
+async def test_a_thread_that_cannot_start_is_a_shortage(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(_thread: threading.Thread) -> NoReturn:
+        raise RuntimeError("can't start new thread")
+
+    resolver = Resolver(8)
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        with pytest.raises(ShortageError, match="threads"):
+            await resolver.resolve("shop.test")
+    assert (await resolver.resolve("shop.test"), names.asked) == (["127.0.0.1"], ["shop.test"])
+
+
+async def test_a_name_that_fails_while_no_file_can_be_opened_is_a_shortage(
+    names: Names, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    names.answers["shop.test"] = []
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", no_descriptor)
+        with pytest.raises(ShortageError, match="file descriptors"):
+            await Resolver(8).resolve("shop.test")
+
+
+@pytest.mark.parametrize("oauth2", [False, True], ids=["for a delivery", "for a token"])
+async def test_a_missing_descriptor_is_a_shortage_and_closes_idle_connections(
+    sender: Sender, monkeypatch: pytest.MonkeyPatch, *, oauth2: bool
+) -> None:
+    async with receiving(keep_answering) as receiver, receiving(keep_answering) as other:
+        await sender.send(other.destination(), HEADERS, b"{}")
+        destination = receiver.destination(oauth2=OAuth2(receiver.destination().url, "id", "s") if oauth2 else None)
+        with monkeypatch.context() as patch:
+            patch.setattr(socket, "socket", no_descriptor)
+            with pytest.raises(ShortageError, match=r"file descriptors.*ulimit -n"):
+                await sender.send(destination, HEADERS, b"{}")
+        await asyncio.wait_for(other.connections[0].lost.wait(), PATIENCE_S)
+
+
+@pytest.mark.parametrize(
+    ("error", "resource"),
+    [
+        (OSError(errno.ENFILE, ""), "file descriptors"),
+        (OSError(errno.ENOBUFS, ""), "memory"),
+        (MemoryError(), "memory"),
+        (socket.gaierror(socket.EAI_MEMORY, ""), "memory"),
+        (OSError(f"Multiple exceptions: [Errno {errno.ECONNREFUSED}] a, [Errno {errno.EMFILE}] b"), "file descriptors"),
+        (ConnectionRefusedError(errno.ECONNREFUSED, ""), None),
+        (ssl.SSLError(errno.ENOMEM, ""), None),
+        (TimeoutError(), None),
+    ],
+)
+def test_only_errors_of_the_process_itself_are_shortages(error: Exception, resource: str | None) -> None:
+    found = shortage(error)
+    assert (found and found.resource) == resource
+
+
+def test_an_unavailable_address_means_no_port_only_if_the_receiver_can_be_reached(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    error = OSError(errno.EADDRNOTAVAIL, "")
+
+    def no_source(*_arguments: object) -> NoReturn:
+        raise error
+
+    with pytest.raises(ShortageError, match="local ports"):
+        raise_if_no_port(error, ["127.0.0.1"], 443)
+    monkeypatch.setattr(socket.socket, "connect", no_source)
+    raise_if_no_port(error, ["127.0.0.1"], 443)
+
+
+@pytest.mark.parametrize(
+    ("groups", "files"),
+    [
+        ("0::/a/b", {"a/b/memory.max": "max", "a/memory.max": "1000", "memory.max": "2000"}),
+        ("0::/", {"memory.max": "1000"}),
+        ("5:cpu:/c\n4:memory:/a", {"memory/memory.limit_in_bytes": "1000", "cpu/c/memory.limit_in_bytes": "1"}),
+    ],
+)
+def test_the_memory_is_the_lowest_limit_of_the_control_groups(
+    tmp_path: Path, groups: str, files: dict[str, str]
+) -> None:
+    assert memory_bytes(tmp_path) > 1 << 26
+    for name, text in {"proc/self/cgroup": groups, **{f"sys/fs/cgroup/{n}": t for n, t in files.items()}}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert memory_bytes(tmp_path) == 1000

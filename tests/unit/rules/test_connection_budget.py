@@ -1,0 +1,43 @@
+"""How large a replica's connection budget is."""
+
+import pytest
+
+from relay.model.destination import Destination
+from relay.rules.connection_budget import connection_budget, extra_sockets
+
+MIB = 1 << 20
+
+
+@pytest.mark.parametrize(
+    ("setting", "files", "memory_mib", "size", "bound"),
+    [
+        (None, 524_288, 16_384, 16_384, "most"),
+        (None, None, 512, 2_048, "memory"),
+        (None, 1_024, 16_384, 899, "files"),
+        (None, 12, 16_384, 8, "files"),
+        (30_000, 524_288, 512, 30_000, "setting"),
+        (100, 1_024, 512, 100, "setting"),
+        (5_000, 1_024, 512, 899, "files"),
+    ],
+)
+def test_the_budget_is_the_least_that_setting_memory_and_files_allow(
+    setting: int | None, files: int | None, memory_mib: int, size: int, bound: str
+) -> None:
+    budget = connection_budget(setting, files=files, memory_bytes=memory_mib * MIB, pool_size=4)
+    assert (budget.size, budget.bound) == (size, bound)
+
+
+def test_the_sockets_of_a_budget_leave_files_for_the_database_and_the_rest() -> None:
+    for files in range(256, 20_000, 7):
+        size = connection_budget(None, files=files, memory_bytes=1 << 40, pool_size=20).size
+        assert size + extra_sockets(size) + 20 + 64 <= files
+
+
+def test_the_limit_that_a_warning_advises_is_enough() -> None:
+    budget = connection_budget(2_000, files=1_024, memory_bytes=1 << 40, pool_size=4)
+    setting, wide = budget.warnings(2_000, [Destination("shop", ""), Destination("mail", "", max_in_flight=800)])
+    assert "replica.connection_budget is 2000, but there is only a budget of 899" in setting
+    assert f"2000 need a hard limit of {budget.files_wanted}" in setting
+    assert "mail has a max_in_flight of 800, but one destination gets at most 787" in wide
+    enough = connection_budget(2_000, files=budget.files_wanted, memory_bytes=1 << 40, pool_size=4)
+    assert enough.warnings(2_000, [Destination("mail", "", max_in_flight=800)]) == []

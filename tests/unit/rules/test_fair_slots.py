@@ -1,0 +1,217 @@
+"""How destinations share the connection budget of a replica."""
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from relay.rules.fair_slots import CROWD_ABOVE, ROUND_S, SLOTS_A_ROUND, Account, FairSlots
+from relay.rules.flow_control import Signal
+
+LATER_S = 100.0
+
+
+def after(slots: FairSlots, *outcomes: Signal) -> Account:
+    """A destination without a slot, whose attempts ended in this way at the time 0."""
+    account = Account("")
+    for outcome in outcomes:
+        slots.record(account, outcome, 0.0)
+    return account
+
+
+def crowd(slots: FairSlots, number: int = 100) -> list[Account]:
+    """Destinations that have failed."""
+    return [after(slots, "failure") for _ in range(number)]
+
+
+def test_a_destination_alone_gets_three_quarters_at_once_and_more_after_an_answer() -> None:
+    slots, alone = FairSlots(800), Account("")
+    assert slots.take(alone, 10_000, 0.0) == 600
+    slots.record(alone, "success", 0.0)
+    assert slots.take(alone, 10_000, 0.0) == 100
+
+
+def test_forty_that_hang_leave_a_new_destination_a_slot_and_after_an_answer_all_it_wants() -> None:
+    slots, healthy = FairSlots(900), Account("")
+    assert [slots.take(Account(""), 64, 0.0) for _ in range(40)] == [64] * 4 + [1] * 36
+    assert slots.take(healthy, 64, 0.0) == 1
+    slots.record(healthy, "success", 0.0)
+    assert slots.take(healthy, 63, 0.0) == 63
+
+
+def test_destinations_that_answered_long_ago_take_no_more_than_untried_ones() -> None:
+    slots = FairSlots(900)
+    assert [slots.take(after(slots, "success"), 64, LATER_S) for _ in range(40)] == [64] * 4 + [1] * 36
+
+
+def test_any_number_of_untried_destinations_leave_an_eighth_to_those_that_answer() -> None:
+    slots = FairSlots(800)
+    assert sum(slots.take(Account(""), 64, 0.0) for _ in range(5_000)) == 700
+    assert sum(slots.take(after(slots, "success"), 64, LATER_S) for _ in range(5_000)) == 100
+
+
+def test_the_untried_destination_that_asked_last_is_served_first() -> None:
+    slots, accounts = FairSlots(8), [Account("") for _ in range(20)]
+    for account in (*accounts, accounts[10]):
+        slots.take(account, 1, 0.0)
+    slots.give_back(accounts[0], 1)
+    assert slots.admit(0.0) == [accounts[10]]
+
+
+def test_failing_destinations_get_a_quarter_together() -> None:
+    slots = FairSlots(400)
+    assert [slots.take(each, 64, 0.0) for each in crowd(slots, 3)] == [64, 36, 0]
+
+
+def test_a_crowd_gets_one_slot_each_and_ten_a_round() -> None:
+    slots = FairSlots(10_000)
+    slots.admit(0.0)
+    assert [slots.take(each, 64, 0.0) for each in crowd(slots)] == [1] * SLOTS_A_ROUND + [0] * 90
+    assert (slots.admit(ROUND_S / 2), slots.next_round_in_s(ROUND_S / 2)) == ([], ROUND_S / 2)
+    assert len(slots.admit(ROUND_S)) == SLOTS_A_ROUND
+
+
+def test_a_crowd_that_recovers_waits_for_no_round() -> None:
+    slots = FairSlots(10_000)
+    slots.admit(0.0)
+    accounts = crowd(slots)
+    running = [each for each in accounts if slots.take(each, 1, 0.0)]
+    while running:
+        slots.record(running.pop(), "success", 0.0)
+        running += slots.admit(0.0)
+    assert {each.standing for each in accounts} == {"answering"}
+
+
+def test_a_destination_that_has_failed_once_after_an_answer_does_not_wait_behind_the_crowd() -> None:
+    slots = FairSlots(10_000)
+    for each in crowd(slots, 1_000):
+        slots.take(each, 1, 0.0)
+    faltering = after(slots, "success", "failure")
+    assert slots.take(faltering, 1, 0.0) == 0
+    assert faltering in slots.admit(ROUND_S)
+
+
+def test_beside_a_crowd_a_destination_starts_with_few_slots() -> None:
+    slots = FairSlots(10_000)
+    crowd(slots, CROWD_ABOVE + 1)
+    untried, idle = Account(""), after(slots, "success")
+    assert [slots.take(each, 64, LATER_S) for each in (untried, untried, idle, idle)] == [2, 0, 4, 0]
+    slots.record(idle, "success", LATER_S)
+    assert slots.take(idle, 60, LATER_S) == 60
+
+
+@pytest.mark.parametrize("outcome", ["neutral", "shortage"])
+def test_a_fault_of_the_replica_changes_no_standing(outcome: Signal) -> None:
+    slots = FairSlots(8)
+    found = [after(slots, *before, outcome).standing for before in ((), ("success",), ("failure",))]
+    assert found == ["untried", "answering", "failing"]
+
+
+def test_a_forgotten_destination_leaves_its_line_and_the_crowd() -> None:
+    slots = FairSlots(8)
+    accounts = crowd(slots, CROWD_ABOVE + 1)
+    for each in accounts:
+        slots.take(each, 1, 0.0)
+    waiting = slots.waiting
+    slots.forget(accounts[-1])
+    assert (slots.waiting, slots.crowded) == (waiting - 1, False)
+
+
+@dataclass(frozen=True)
+class Kind:
+    """From tick `first` on, so many destinations have endless backlogs. Each attempt takes `ticks`."""
+
+    number: int
+    first: int
+    max_in_flight: int
+    ticks: int
+    outcomes: tuple[Signal, ...]
+
+
+@dataclass
+class Simulation:
+    """Drives the rule as the dispatcher does, and checks its limits at each grant. A tick is one round."""
+
+    slots: FairSlots
+    kinds: list[Kind]
+    tick: int = 0
+    #: The destinations whose requests end in each tick.
+    ending: dict[int, list[Account]] = field(default_factory=dict)
+    ended: Counter[Account] = field(default_factory=Counter)
+
+    def __post_init__(self) -> None:
+        self.kind_of = {Account(""): kind for kind in self.kinds for _ in range(kind.number)}
+
+    def step(self) -> None:
+        """Ends the requests that are due. Whoever has ended one asks again at once, and then all others do."""
+        now_s = self.tick * ROUND_S
+        for account in self.ending.pop(self.tick, []):
+            outcomes = self.kind_of[account].outcomes
+            self.slots.record(account, outcomes[self.ended[account] % len(outcomes)], now_s)
+            self.ended[account] += 1
+            self.slots.give_back(account, 1)
+            self._admit(now_s)
+            self._ask(account, now_s)
+        self._admit(now_s)
+        for account, kind in self.kind_of.items():
+            if kind.first <= self.tick and not account.waits:
+                self._ask(account, now_s)
+        assert self.slots.held == sum(each.held for each in self.kind_of) <= self.slots.size
+        assert self.slots.waiting == sum(each.waits for each in self.kind_of)
+        self.tick += 1
+
+    def _admit(self, now_s: float) -> None:
+        for account in self.slots.admit(now_s):
+            self._start(account, 1)
+
+    def _ask(self, account: Account, now_s: float) -> None:
+        self._start(account, self.slots.take(account, self.kind_of[account].max_in_flight - account.held, now_s))
+        if account.waits and account.standing == "answering":
+            assert self.slots.held == self.slots.size
+
+    def _start(self, account: Account, requests: int) -> None:
+        self.ending.setdefault(self.tick + self.kind_of[account].ticks, []).extend([account] * requests)
+        size = self.slots.size
+        if requests and account.standing != "answering":
+            assert sum(each.held for each in self.kind_of if each.standing != "answering") <= size - size // 8
+        if requests and account.fails:
+            assert sum(each.held_of_quarter for each in self.kind_of) <= size // 4
+        if requests and account.held > 1:
+            assert self.slots.held <= size - size // 8
+
+
+FLAPPING: tuple[Signal, ...] = ("success", "failure")
+KINDS = st.builds(
+    Kind,
+    number=st.integers(1, 20),
+    first=st.integers(0, 10),
+    max_in_flight=st.sampled_from([1, 3, 64]),
+    ticks=st.integers(1, 5),
+    outcomes=st.lists(st.sampled_from(["success", "failure"]), min_size=1, max_size=4).map(tuple),
+)
+
+
+@settings(derandomize=True, deadline=None, max_examples=60)
+@given(size=st.integers(8, 48), kinds=st.lists(KINDS, min_size=1, max_size=4))
+@example(size=9, kinds=[Kind(1, 0, 1, 1, ("success",)), Kind(1, 1, 1, 1, ("failure",)), Kind(2, 0, 3, 1, FLAPPING)])
+def test_nobody_starves(size: int, kinds: list[Kind]) -> None:
+    """Each destination is served again and again, and each time within a bound."""
+    simulation = Simulation(FairSlots(size), kinds)
+    # Some slot becomes free within the longest attempt, and a line gets at least every fourth.
+    bound = 4 * len(simulation.kind_of) * max(each.ticks for each in kinds) + 20
+    for _ in range(3):
+        before, until = simulation.ended.copy(), simulation.tick + bound
+        while any(simulation.ended[each] == before[each] for each in simulation.kind_of):
+            assert simulation.tick < until
+            simulation.step()
+
+
+@settings(derandomize=True, deadline=None, max_examples=20)
+@given(size=st.integers(40, 200), arrivals=st.lists(st.integers(0, 10), min_size=2, max_size=8))
+def test_destinations_that_answer_come_to_equal_shares(size: int, arrivals: list[int]) -> None:
+    simulation = Simulation(FairSlots(size), [Kind(1, first, 1_000, 2, ("success",)) for first in arrivals])
+    for _ in range(30):
+        simulation.step()
+    assert min(each.held for each in simulation.kind_of) >= (size - size // 8) // len(arrivals)
