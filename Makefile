@@ -212,7 +212,7 @@ troubles: $(READY) ## measure throughput, CPU and latency with a backlog, broken
 	@$(BIN)/python -m tests.bench.troubles $(if $(QUICK),--quick)
 
 held: MINUTES = 60
-held: $(READY) ## measure latency, CPU and pages while a snapshot holds vacuum back for MINUTES=60; needs 30 GB of disk
+held: $(READY) ## measure latency, CPU and pages while a snapshot holds vacuum back for MINUTES=60; needs 20 GB of disk
 	@$(BIN)/python -m tests.bench.recurring
 	@$(BIN)/python -m tests.bench.held --minutes $(MINUTES)
 

@@ -1,10 +1,9 @@
 """What an hour without vacuum costs, at 500 ordered jobs a second.
 
-`python -m tests.bench.held [--minutes 60] [--entities 20000]`. Three cases run side by side, each with a PostgreSQL, a
-replica, a producer and a receiver of its own. In two of them a transaction takes a snapshot and keeps it: every job has
-a new entity, or one of the recurring entities at random. The third has new entities and no snapshot, and shows what the
-machine's load and the growing table contribute. The time is divided into twelve windows, and the last one is compared
-with the first. An hour needs 30 GB of disk.
+`python -m tests.bench.held [--minutes 60] [--entities 20000]`. Two cases run side by side, each with a PostgreSQL, a
+replica, a producer and a receiver of its own: every job has a new entity, or one of the recurring entities at random.
+After a short window without it, a transaction takes a snapshot and keeps it. That time is divided into twelve windows,
+and the last one is compared with the first. An hour needs 20 GB of disk.
 
 The exit code is 1 if a job arrives out of order, if a replica is more than a minute behind at the end, or if the pages
 for a job of a new entity double.
@@ -37,7 +36,6 @@ JOBS_A_COMMIT = 10
 WINDOWS = 12
 AIM = 1.25
 MOST_PAGES = 2
-_WARM_UP_S = 10.0
 _DRAIN_S = 60.0
 # The default interval of checkpoints, so that each window of five minutes has one.
 _OPTIONS = {**OPTIONS, "checkpoint_timeout": "5min", "max_wal_size": "4GB"}
@@ -57,10 +55,9 @@ _HEAD = (
 
 @dataclass(frozen=True)
 class Case:
-    """Whether a snapshot is `held`, and how many `entities` recur; None if every job has a new one."""
+    """How many `entities` recur; None if every job has a new one."""
 
     name: str
-    held: bool
     entities: int | None = None
 
 
@@ -112,8 +109,8 @@ class _Producer:
 
     async def run(self, seconds: float) -> float:
         """Commits the jobs of so many seconds; returns the machine's mean load average."""
-        loads = []
-        for _ in range(round(seconds * RATE_PER_S / JOBS_A_COMMIT)):
+        loads, ends_s = [], time.monotonic() + seconds
+        while time.monotonic() < ends_s:
             await asyncio.sleep(self._began_s + len(self.committed_s) / RATE_PER_S - time.monotonic())
             entities = [self._rng.randrange(self._recurring or 1 << 63) for _ in range(JOBS_A_COMMIT)]
             keys = [str(uuid.uuid5(uuid.NAMESPACE_OID, str(each))) for each in entities]
@@ -175,9 +172,9 @@ async def _measure(rig: Rig, postgres: Postgres, case: Case, window_s: float) ->
         connection = await psycopg.AsyncConnection.connect(rig.dsn, autocommit=True, user="producer")
         producer = _Producer(await stack.enter_async_context(connection), case.entities)
 
-        await producer.run(_WARM_UP_S)
-        if case.held:
-            holder.execute("SELECT FROM outbox.destination")
+        before = await _window(postgres, watcher, producer, arrivals, window_s / 5)
+        print(before.row(f"{case.name}, 0"), flush=True)
+        holder.execute("SELECT FROM outbox.destination")
         windows = []
         for number in range(1, WINDOWS + 1):
             windows.append(await _window(postgres, watcher, producer, arrivals, window_s))
@@ -219,13 +216,9 @@ def main() -> int:
     parser.add_argument("--entities", type=int, default=20_000, help="how many entities recur")
     arguments = parser.parse_args()
     window_s = 60 * arguments.minutes / WINDOWS
-    cases = (
-        Case("no snapshot", held=False),
-        Case("new entities", held=True),
-        Case("recurring entities", held=True, entities=arguments.entities),
-    )
+    cases = Case("new entities"), Case("recurring entities", arguments.entities)
     print(f"\n{RATE_PER_S} ordered jobs a second, {arguments.entities:,} recurring entities, windows of {window_s:g} s")
-    print(f"The aim for new entities is a ratio of {AIM}.\n{_HEAD}", flush=True)
+    print(f"The aim for new entities is a ratio of {AIM}. Window 0 has no snapshot yet.\n{_HEAD}", flush=True)
     with ProcessPoolExecutor(len(cases)) as pool:
         runs = {case: pool.submit(measure, case, window_s) for case in cases}
         faults = [fault for case, run in runs.items() for fault in report(case, run.result())]
