@@ -15,7 +15,7 @@ _TURN = Path(tempfile.gettempdir()) / f"outbox-relay-test-ports-{os.getuid()}"
 
 def free_port() -> int:
     """Returns a port of 127.0.0.1 that is free, and that neither the kernel nor another test will take."""
-    with open(os.open(_TURN, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as file:
+    with os.fdopen(os.open(_TURN, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         last = int.from_bytes(file.read())
         for turn in range(last + 1, last + 1 + len(PORTS)):
