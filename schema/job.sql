@@ -81,8 +81,9 @@ COMMENT ON COLUMN outbox.job.reported_at IS 'When an event was written because t
 
 -- Rules for every row
 --
--- PostgreSQL parses every CHECK of a table for each statement, but a function only once for each session. So one
--- constraint calls one function with all rules that must hold after an UPDATE too. insert.sql checks the other input.
+-- One function has all rules that must hold after an UPDATE too. A trigger calls it for each UPDATE, and insert.sql for
+-- each new row that could break one. They are not CHECKs, because PostgreSQL parses every CHECK of a table again for
+-- each statement, and the producers' INSERTs would pay for that.
 
 -- Returns true, or raises check_violation with the name of the first broken rule. As in a CHECK, NULL breaks no rule.
 -- It takes columns and not the row, since PostgreSQL would copy the row together with its payload.
@@ -99,13 +100,15 @@ AS $$
 DECLARE
     broken text;
 BEGIN
-    -- A usual new job breaks no rule, and this test is much shorter than the rules. Running and finished jobs skip it.
-    IF locked_until IS NULL AND finished_at IS NULL THEN
-        IF status = 'pending' AND holds_lane AND attempts = 0 AND claims = 0 AND payloads = 1
-           AND priority = ANY ('{0,1,2,3}') AND run_at = created_at AND isfinite(run_at) AND destination IS NOT NULL
-           AND max_attempts IS NULL AND scheduled_at IS NULL AND locked_by IS NULL THEN
-            RETURN true;
-        END IF;
+    -- Claims and settles write these two states, and this test is much shorter than the rules. It may be stricter than
+    -- they are, but never more lenient.
+    IF attempts BETWEEN 1 AND claims AND priority = 1 AND max_attempts IS NULL AND scheduled_at IS NULL
+       AND destination IS NOT NULL AND isfinite(created_at) AND isfinite(run_at)
+       AND (CASE WHEN holds_lane
+                 THEN status = 'running' AND isfinite(locked_until) AND locked_by IS NOT NULL AND finished_at IS NULL
+                 ELSE status = 'done' AND isfinite(finished_at) AND octet_length(locked_by) = 3 AND locked_until IS NULL
+            END) THEN
+        RETURN true;
     END IF;
     broken := CASE
         WHEN attempts NOT BETWEEN 0 AND claims
@@ -147,9 +150,26 @@ BEGIN
 END
 $$;
 
-ALTER TABLE outbox.job ADD CONSTRAINT job_is_valid CHECK (outbox.check_job(
-    status, holds_lane, attempts, claims, run_at, locked_until, finished_at, locked_by, priority, max_attempts,
-    created_at, scheduled_at, destination, entity_key, num_nonnulls(payload, body)));
+-- Is never reached while outbox.check_job raises its own errors.
+CREATE FUNCTION outbox.refuse_update() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RAISE EXCEPTION 'new row for relation "job" violates check constraint "job_is_valid"'
+        USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = 'job_is_valid';
+END
+$$;
+
+-- The WHEN clause does the work, as soon as a row is written, so PostgreSQL queues no event for a valid row. A trigger
+-- BEFORE UPDATE would lock each row first, and write that lock to the log.
+CREATE TRIGGER job_is_valid AFTER UPDATE ON outbox.job
+    FOR EACH ROW
+    WHEN (NOT outbox.check_job(
+        NEW.status, NEW.holds_lane, NEW.attempts, NEW.claims, NEW.run_at, NEW.locked_until, NEW.finished_at,
+        NEW.locked_by, NEW.priority, NEW.max_attempts, NEW.created_at, NEW.scheduled_at, NEW.destination,
+        NEW.entity_key, num_nonnulls(NEW.payload, NEW.body)))
+    EXECUTE FUNCTION outbox.refuse_update();
 
 
 -- Indexes

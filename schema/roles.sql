@@ -18,7 +18,7 @@ REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA outbox FROM PUBLIC;
 
 -- Everybody who writes a job
 
--- The constraint of outbox.job calls this function with the writer's own privileges. It reads only its arguments. The
+-- The trigger job_is_valid calls this function with the writer's own privileges. It reads only its arguments. The
 -- two roles are named too, so that they keep working if an administrator revokes all functions from PUBLIC.
 GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_relay;
 

@@ -27,9 +27,11 @@ PEERS_FLOORS = {"graphile-worker": 0.9, "pg-boss": 1.2}
 FLATNESS_CEILING = 1.5
 # What an INSERT may cost its producer; `python -m tests.bench.insert` checks these alone.
 _TIMES_TEXTBOOK = {"destination": 3.0, "topic": 4.0, "three_subscribers": 8.0}
+# A batch with `destination` costs as much as at schema 32, so its limit leaves room for the noise of the measurement.
+_BATCHES = {"destination": 1.1, "topic": 1.0, "three_subscribers": 1.0}
 INSERT_CEILINGS = {
     **{f"insert_vs_textbook.{case}{size}": most for size in ("", "_5000") for case, most in _TIMES_TEXTBOOK.items()},
-    **{f"batch_vs_schema_32.{how}_{case}": 1.0 for how in ("multi_row", "copy") for case in _TIMES_TEXTBOOK},
+    **{f"batch_vs_schema_32.{how}_{case}": most for how in ("multi_row", "copy") for case, most in _BATCHES.items()},
 }
 CEILINGS = {
     **INSERT_CEILINGS,

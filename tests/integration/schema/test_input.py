@@ -75,8 +75,7 @@ async def test_every_constraint_has_a_test_row(connection: Connection) -> None:
         "SELECT conname FROM pg_constraint WHERE contype IN ('c', 'p', 'u', 'x', 'f') AND conrelid IN"
         " ('outbox.job'::regclass, 'outbox.destination'::regclass, 'outbox.attempt'::regclass)"
         r" UNION SELECT (regexp_matches(prosrc, '(?:THEN|:=) ''(job_\w+)', 'g'))[1] FROM pg_proc"
-        " WHERE proname IN ('check_job', 'route')"
-        " EXCEPT SELECT 'job_is_valid'",
+        " WHERE proname IN ('check_job', 'route')",
     )
     assert sorted(named) == sorted({*REFUSED, *(case[2] for case in ILLEGAL), *(case[2] for case in OTHER_TABLES)})
 

@@ -42,6 +42,7 @@ STOPS = [
 HINDERS = [
     (f"{RLS}; {ALL}", "producers can only insert what a policy lets them"),
     (f"{RLS}; {EACH}", "producers can only insert what a policy lets them"),
+    ("ALTER TABLE outbox.job DISABLE TRIGGER job_is_valid", "ALTER TABLE outbox.job ENABLE TRIGGER job_is_valid"),
     ("ALTER TABLE outbox.job DISABLE TRIGGER job_route", "ALTER TABLE outbox.job ENABLE TRIGGER job_route"),
     ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route", "trigger job_route of outbox.job does not fire"),
     ("ALTER TABLE outbox.job DISABLE TRIGGER USER", "trigger job_route of outbox.job does not fire"),

@@ -55,10 +55,8 @@ async def test_the_suggested_grant_quotes_the_names(postgres: Postgres) -> None:
 async def test_the_owner_of_the_schema_needs_no_right_to_create_one(new_database: str) -> None:
     async with connected(new_database) as connection:
         mine = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
-        done = relay(mine, "migrate")
-        assert (done.returncode, done.stderr) == (0, "")
-        await connection.execute("DELETE FROM outbox.migration WHERE version = 31")
-    assert relay(mine, "migrate").stdout == f"applied {NAMES[30]}\n"
+    await migrate(mine, migrations()[:-1])
+    assert relay(mine, "migrate").stdout == f"applied {NAMES[-1]}\n"
 
 
 async def test_a_user_who_may_not_create_roles_is_told_the_statements(elsewhere: Postgres) -> None:

@@ -113,11 +113,12 @@ def test_what_changed_on_purpose_was_refused_and_is_accepted(schemas, row, error
     [
         ("route", "least(broken", "greatest(broken"),
         ("route", "NEW.entity_key) > 512", "NEW.entity_key) > 511"),
+        ("route", "NEW.entity_key) <= 512", "NEW.entity_key) <= 513"),
         ("route", "NEW.scheduled_at := NEW.run_at", "NULL"),
         ("route", "ELSE '' END", "ELSE NEW.destination END"),
         ("route", "pg_has_role(current_setting('outbox.inserter')", "pg_has_role(current_user"),
         ("subscribers", "ORDER BY 1", "ORDER BY 1 DESC"),
-        ("check_job", "AND payloads = 1", ""),
+        ("route", "OR NEW.priority <> 1", ""),
     ],
 )
 def test_a_planted_fault_is_found(schemas, expected, function, right, wrong):

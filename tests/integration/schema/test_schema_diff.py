@@ -18,8 +18,8 @@ CHANGES = [
     ("CREATE INDEX mine ON outbox.job (topic)", "index mine is not the relay's: CREATE INDEX mine ON outbox.job"),
     ("UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'outbox.job_dead'::regclass", "half built"),
     (
-        "ALTER TABLE outbox.job DROP CONSTRAINT job_is_valid",
-        "constraint job.job_is_valid is missing: CHECK",
+        "ALTER TABLE outbox.destination DROP CONSTRAINT destination_paused_says_why",
+        "constraint destination.destination_paused_says_why is missing: CHECK",
     ),
     (
         "ALTER TABLE outbox.attempt DROP CONSTRAINT attempt_pkey, ADD CONSTRAINT attempt_pkey PRIMARY KEY (job_id)",

@@ -18,7 +18,7 @@ LEGAL: dict[str, Columns] = {
     "pending": {},
     "running": CLAIMED | LEASE,
     "blocked": {"entity_key": "order-1"},
-    "done": CLAIMED | FINISHED,
+    "done": CLAIMED | FINISHED | {"locked_by": "204"},
     "dead": CLAIMED | FINISHED,
     "discarded": FINISHED,
     "unrouted": {"destination": None},
@@ -27,7 +27,7 @@ ALSO_LEGAL: list[tuple[str, Columns]] = [
     ("pending", CLAIMED),
     ("pending", {"entity_key": "order-1"}),
     ("running", {"entity_key": "order-1"}),
-    ("done", {"entity_key": "order-1", "locked_by": "204"}),
+    ("done", {"entity_key": "order-1", "locked_by": None}),
     ("dead", {"entity_key": "order-1"}),
     ("dead", {"entity_key": "order-1", "holds_lane": True}),
     ("discarded", {"destination": None}),
@@ -67,7 +67,9 @@ def _illegal() -> list[tuple[str, Columns, str]]:
         *each("job_attempts_within_claims", {"claims": 1, "attempts": -1}, *LEGAL),
         *each("job_times_are_finite", {"created_at": "infinity"}, *LEGAL),
         *each("job_times_are_finite", {"scheduled_at": "-infinity"}, *LEGAL),
-        *each("job_times_are_finite", {"run_at": "-infinity", "claims": 1}, "pending"),
+        *each("job_times_are_finite", {"run_at": "infinity", "claims": 1}, "pending", "running", "done"),
+        *each("job_priority_is_0_to_3", {"priority": 4}, "running", "done"),
+        *each("job_max_attempts_is_1_to_1000", {"max_attempts": 0}, "running", "done"),
         *each("job_times_are_finite", {"locked_until": "infinity"}, "running"),
         *each("job_times_are_finite", {"finished_at": "infinity"}, *finished),
         *each("job_pkey", {"id": 1}, "pending"),
@@ -99,13 +101,6 @@ def _named(case: tuple[str, Columns] | tuple[str, Columns, str]) -> str:
     return f"{case[0]}-{changes}"
 
 
-@pytest.fixture
-async def owner(connection: Connection) -> Connection:
-    """A connection on which triggers do not fire, so that only the constraints decide."""
-    await connection.execute("SET session_replication_role = replica")
-    return connection
-
-
 async def write(connection: Connection, table: str, columns: Columns) -> None:
     """Inserts a row, including its id."""
     statement = sql.SQL("INSERT INTO outbox.{} ({}) OVERRIDING SYSTEM VALUE VALUES ({})").format(
@@ -122,50 +117,51 @@ def job(status: str, changes: Columns) -> Columns:
 
 
 @pytest.mark.parametrize("case", [*((status, Columns()) for status in LEGAL), *ALSO_LEGAL], ids=_named)
-async def test_a_valid_row_is_accepted(owner: Connection, case: tuple[str, Columns]) -> None:
-    await write(owner, "job", job(*case))
+async def test_a_valid_row_is_accepted(connection: Connection, case: tuple[str, Columns]) -> None:
+    await write(connection, "job", job(*case))
 
 
-@pytest.mark.parametrize("case", ILLEGAL, ids=_named)
+# A new pending job without a destination is routed instead.
+@pytest.mark.parametrize("case", [c for c in ILLEGAL if c[:2] != ("pending", {"destination": None})], ids=_named)
 async def test_an_invalid_row_is_refused_by_a_named_constraint(
-    owner: Connection, case: tuple[str, Columns, str]
+    connection: Connection, case: tuple[str, Columns, str]
 ) -> None:
-    await write(owner, "job", job("pending", {"id": 1}))
+    await write(connection, "job", job("pending", {"id": 1}))
     status, changes, constraint = case
     with pytest.raises(errors.IntegrityError) as refused:
-        await write(owner, "job", job(status, changes))
+        await write(connection, "job", job(status, changes))
     assert refused.value.diag.constraint_name == constraint
 
 
-async def test_no_update_can_make_a_valid_row_invalid(owner: Connection) -> None:
+async def test_no_update_can_make_a_valid_row_invalid(connection: Connection) -> None:
     became: list[tuple[str, Columns, str | None]] = []
     by_update = [case for case in ILLEGAL if case[2] != "job_pkey"]
     for status, changes, _ in by_update:
-        await owner.execute("TRUNCATE outbox.job")
-        await write(owner, "job", job(status, {}))
+        await connection.execute("TRUNCATE outbox.job")
+        await write(connection, "job", job(status, {}))
         pairs = sql.SQL(", ").join(sql.SQL("{} = %s").format(sql.Identifier(name)) for name in changes)
         with pytest.raises(errors.CheckViolation) as refused:
-            await owner.execute(sql.SQL("UPDATE outbox.job SET {}").format(pairs), list(changes.values()))
+            await connection.execute(sql.SQL("UPDATE outbox.job SET {}").format(pairs), list(changes.values()))
         became.append((status, changes, refused.value.diag.constraint_name))
     assert became == by_update
 
 
 @pytest.mark.parametrize("case", OTHER_TABLES, ids=_named)
 async def test_the_other_tables_refuse_invalid_rows_by_name_too(
-    owner: Connection, case: tuple[str, Columns, str]
+    connection: Connection, case: tuple[str, Columns, str]
 ) -> None:
-    await write(owner, "destination", DESTINATION | {"name": "taken"})
-    await write(owner, "attempt", ATTEMPT | {"claim": 2})
+    await write(connection, "destination", DESTINATION | {"name": "taken"})
+    await write(connection, "attempt", ATTEMPT | {"claim": 2})
     table, changes, constraint = case
     with pytest.raises(errors.IntegrityError) as refused:
-        await write(owner, table, (DESTINATION if table == "destination" else ATTEMPT) | changes)
+        await write(connection, table, (DESTINATION if table == "destination" else ATTEMPT) | changes)
     assert refused.value.diag.constraint_name == constraint
 
 
-async def test_two_jobs_of_one_lane_cannot_run(owner: Connection) -> None:
-    await write(owner, "job", job("running", {"entity_key": "order-1"}))
+async def test_two_jobs_of_one_lane_cannot_run(connection: Connection) -> None:
+    await write(connection, "job", job("running", {"entity_key": "order-1"}))
     with pytest.raises(errors.UniqueViolation) as refused:
-        await write(owner, "job", job("running", {"entity_key": "order-1"}))
+        await write(connection, "job", job("running", {"entity_key": "order-1"}))
     assert refused.value.diag.constraint_name == "job_running"
 
 
@@ -174,11 +170,11 @@ async def test_two_jobs_of_one_lane_cannot_run(owner: Connection) -> None:
     [{"entity_key": "order-2"}, {"entity_key": "order-1", "destination": "crm"}, {"entity_key": None}],
     ids=["entity", "destination", "unordered"],
 )
-async def test_jobs_of_different_lanes_can_run_together(owner: Connection, other: Columns) -> None:
+async def test_jobs_of_different_lanes_can_run_together(connection: Connection, other: Columns) -> None:
     together: list[Columns] = [{"entity_key": "order-1"}, {"entity_key": None}, other]
     for changes in together:
-        await write(owner, "job", job("running", changes))
-    assert await value(owner, "SELECT count(*) FROM outbox.job WHERE status = 'running'") == 3
+        await write(connection, "job", job("running", changes))
+    assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'running'") == 3
 
 
 async def test_a_producer_cannot_choose_the_id(connection: Connection) -> None:
