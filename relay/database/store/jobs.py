@@ -92,12 +92,12 @@ class Store:
                 return rows.claimed(found, locked_by, sent_s)
         raise AssertionError("the last try returns or raises")
 
-    async def first_due(self) -> tuple[list[FirstDue], float]:
+    async def first_due(self, known: Sequence[str] = ()) -> tuple[list[FirstDue], float]:
         """Returns the ranges with due rows, and the seconds until the next job becomes due.
 
-        The seconds are infinite if no job is scheduled. Paused destinations are left out.
+        The seconds are infinite if no job is scheduled. Paused destinations are left out, as are the `known` ones.
         """
-        [found] = await self._database.transact(("first_due", {}))
+        [found] = await self._database.transact(("first_due", {"known": list(known)}))
         return rows.first_due(found)
 
     async def newest_due(self, *, limit: int) -> list[str]:

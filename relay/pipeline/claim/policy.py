@@ -26,6 +26,8 @@ _SHARED_PAUSE_S = 0.05
 _MOST_DESTINATIONS = 50
 # The short claim starts at most so many jobs of each range.
 _MOST_FEW = 4
+# Beyond so many parked destinations, the scout leaves them out.
+_MOST_REPORTED = 100
 
 
 class ClaimPolicy:
@@ -115,6 +117,12 @@ class ClaimPolicy:
         """The seconds that must pass before the scout polls again; 0 if it may poll now."""
         return self._polls.allowed_in_s(self._clock())
 
+    def known_backlogs(self) -> list[str]:
+        """The destinations that the scout need not report, if they are many. A few keep its pauses short."""
+        now_s = self._clock()
+        known = [name for name, schedule in self._schedules.items() if schedule.ignores_scout(now_s)]
+        return known if len(known) > _MOST_REPORTED else []
+
     def on_polled(
         self, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool = False
     ) -> float:
@@ -162,7 +170,7 @@ class ClaimPolicy:
         if len(due) > _MOST_DESTINATIONS:
             # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
             half = _MOST_DESTINATIONS // 2
-            due[half:] = sorted(due[half:], key=lambda each: -each[1].asked_s)
+            due[half:] = sorted(due[half:], key=lambda each: (each[1].next_claim_s, -each[1].asked_s))
         turns: list[Turn] = []
         for name, schedule in due:
             if len(turns) == _MOST_DESTINATIONS:

@@ -62,6 +62,10 @@ class Schedule:
         """Whether a single wake-up has ended a rest, as on an idle system. Then few jobs are likely to be due."""
         return self._rested
 
+    def ignores_scout(self, now_s: float) -> bool:
+        """Whether it is parked, and a report of due jobs would not cause a turn."""
+        return self._parked_until_s is not None and now_s < self._parked_until_s
+
     def is_due(self, now_s: float) -> bool:
         """Whether to claim now. A claim may come early by half its pause, to share the statement with others."""
         return self._next_claim_s - now_s <= self._pause_s / 2
@@ -84,8 +88,7 @@ class Schedule:
         if not self._scouted:
             self.asked_s = now_s
         self._rested, self._scouted = False, True
-        waits = self._full if self._parked_until_s is None else now_s < self._parked_until_s
-        if waits or self._next_claim_s <= now_s:
+        if self._full or self.ignores_scout(now_s) or self._next_claim_s <= now_s:
             return False
         self._next_claim_s = 0.0
         return True

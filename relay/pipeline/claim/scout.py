@@ -25,6 +25,9 @@ class Scout:
         if wait_s := self._policy.poll_allowed_in_s():
             return wait_s
         began_s, marked = time.monotonic(), self._fronts.pays(self._held_rows())
-        first_due, next_due_s = await (self._fronts if marked else self._store).first_due()
+        if marked:
+            first_due, next_due_s = await self._fronts.first_due()
+        else:
+            first_due, next_due_s = await self._store.first_due(self._policy.known_backlogs())
         took_s = time.monotonic() - began_s
         return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)

@@ -51,7 +51,7 @@ def held_back(postgres: Postgres, template: str) -> Iterator[Planner]:
 @pytest.mark.parametrize("name", STATEMENTS)
 def test_a_statement_passes_the_dead_entries_only_once(held_back: Planner, name: str, mode: Mode) -> None:
     with held_back.knowing("analysed"):
-        one_pass = buffers(held_back.explain("first_due", {}, mode, analyze=True))
+        one_pass = buffers(held_back.explain("first_due", {"known": []}, mode, analyze=True))
         pages = buffers(held_back.explain(name, STATEMENTS[name], mode, analyze=True))
     assert one_pass > 1_000
     assert pages / one_pass < 1.3

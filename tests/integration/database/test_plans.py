@@ -149,7 +149,7 @@ CASES = {
     "claim_few, lanes": given("claim_few", {"destination": "lanes", "width": 4, **LEASE}, extra=160),
     "claim_few, one hot lane": given("claim_few", {"destination": "hot", "width": 4, **LEASE}, extra=160),
     "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
-    "first_due": given("first_due", {}),
+    "first_due": given("first_due", {"known": ["dead"]}),
     "newest_due": given("newest_due", {"limit": 64}, extra=WRITES),
     "settle, no entity": settle("plain", (done, retry)),
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),

@@ -55,6 +55,13 @@ async def test_it_ignores_later_jobs_and_paused_destinations(store: Store, conne
     assert await first_due(store) == []
 
 
+async def test_it_leaves_out_known_backlogs(store: Store, connection: Connection) -> None:
+    await insert(connection, 1)
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
+    found, _ = await store.first_due(["shop"])
+    assert [each.destination for each in found] == ["mail"]
+
+
 async def test_a_due_job_ends_the_rest_of_its_destination(
     store: Store, connections: Database, connection: Connection
 ) -> None:

@@ -30,7 +30,7 @@ async def _run(sandbox: Sandbox, postgres: Postgres, plans: list[Plan], *, quick
         groups = [(CROWD, CONTROL)] if quick else [(CROWD,), (CONTROL,)]
         crowd, control = [each for sides in groups for each in await measure(sandbox, postgres, plan, *sides)]
         print(f"{plan}\n  crowd:   {crowd}\n  control: {control}", flush=True)
-        found += faults(plan, crowd, control, by_turns=quick)
+        found += faults(plan, crowd, control, noisy=quick)
         ratios = {
             "p99_ratio": round(crowd.p99_ms / control.p99_ms, 2),
             "postgres_cpu_ratio": round(crowd.postgres_ms_a_job / control.postgres_ms_a_job, 2),

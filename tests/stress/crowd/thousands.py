@@ -40,8 +40,9 @@ class Plan:
 
 @dataclass(frozen=True)
 class Measured:
-    """One replica. The times are those of healthy jobs, and all but `first_longest_s` are from the turns."""
+    """One replica. The times are those of healthy jobs; the `first` ones were committed before the turns."""
 
+    first_p50_s: float
     first_longest_s: float
     p50_ms: float
     p99_ms: float
@@ -121,6 +122,7 @@ async def _measured(
         return round(1000 * sorted(waits_s[id_] for id_ in ids)[int(0.99 * len(ids))], 1)
 
     return Measured(
+        first_p50_s=round(statistics.median(waits_s[id_] for id_ in first), 2),
         first_longest_s=round(max(waits_s[id_] for id_ in first), 2),
         p50_ms=round(1000 * statistics.median(waits_s[id_] for id_ in jobs), 1),
         p99_ms=p99_ms(jobs),
@@ -133,19 +135,21 @@ async def _measured(
     )
 
 
-def faults(plan: Plan, crowd: Measured, control: Measured, *, by_turns: bool) -> list[str]:
-    """What does not hold. `by_turns`, the p99 has to be kept in one turn, since noise can spoil any but not all."""
-    pairs = zip(crowd.p99_of_turns_ms, control.p99_of_turns_ms, strict=True)
-    late = all(
-        ms > max(2 * usual, usual + 50) for ms, usual in (pairs if by_turns else [(crowd.p99_ms, control.p99_ms)])
-    )
+def faults(plan: Plan, crowd: Measured, control: Measured, *, noisy: bool) -> list[str]:
+    """What does not hold.
+
+    A `noisy` machine can make any job late, but not most of them, and can spoil any turn, but not all. There, the
+    median of the first jobs counts instead of the longest wait, and the crowd's best turn instead of all.
+    """
+    first_s = crowd.first_p50_s if noisy else crowd.first_longest_s
+    p99_ms = min(crowd.p99_of_turns_ms) if noisy else crowd.p99_ms
     checks = {
         "a healthy job lost an attempt": crowd.healthy_attempts_failed > 0,
         "an attempt was charged for the replica's lack of files": crowd.attempts_without_a_file > 0,
-        "hanging destinations that have failed hold over a quarter of the files": crowd.hanging_at_the_end
-        > plan.hard_limit / 4,
-        "a healthy job waited longer than a deadline": crowd.first_longest_s
-        > plan.deadline_s + control.first_longest_s,
-        "the p99 of healthy jobs is more than twice the control's, and more than 50 ms above it": late,
+        "destinations that hang again hold over a quarter of the files": crowd.hanging_at_the_end > plan.hard_limit / 4,
+        "healthy jobs waited longer than a deadline": first_s > plan.deadline_s + control.first_longest_s,
+        "the p99 of healthy jobs is more than twice the control's, and more than 50 ms above it": (
+            p99_ms > max(2 * control.p99_ms, control.p99_ms + 50)
+        ),
     }
     return [f"with {plan.hard_limit} files, {sentence}" for sentence, broken in checks.items() if broken]

@@ -458,6 +458,16 @@ def test_the_scout_gives_a_destination_in_line_a_turn_at_first_and_then_once_a_m
     assert turns == [0, 61]
 
 
+@pytest.mark.parametrize(("parked", "known"), [(100, 0), (101, 101)])
+def test_many_backlogs_in_line_are_known_once_the_scout_has_reported_them(parked: int, known: int) -> None:
+    in_line = {f"shop-{number}" for number in range(parked)}
+    replica = Replica([replace(SHOP, name=name) for name in in_line], free=0, in_line=in_line)
+    assert (list(replica.policy.due_claims()), replica.policy.known_backlogs()) == ([], [])
+    for name in in_line:
+        replica.scout(name)
+    assert (list(replica.policy.due_claims()), len(replica.policy.known_backlogs())) == ([], known)
+
+
 def test_a_new_job_does_not_wait_for_the_first_claims_of_all_destinations() -> None:
     replica = Replica([replace(SHOP, name=f"shop-{number}") for number in range(1_000)])
     replica.policy.wake("shop-999")

@@ -2,7 +2,8 @@
 -- A range is a destination that is not paused, a priority, and first attempts or retries. The cost is one index step for
 -- each range with pending rows, however many other destinations exist.
 --
--- A range whose first row is due may have later ones, which only the next query finds.
+-- A range whose first row is due may have later ones, which only the next query finds. The due rows of the
+-- destinations in `known` are left out: thousands of rows would stop the replica's event loop for tens of milliseconds.
 --
 -- locks   none. Rows that a claim has locked are returned too.
 -- index   job_due, in steps from the first row of one range to the first row of the next. Each step has to pass the
@@ -33,7 +34,7 @@ first AS MATERIALIZED (
 )
 SELECT f.destination, f.priority, f.retries, f.run_at, f.id, NULL::float8 AS next_due_s
   FROM first f
- WHERE f.run_at <= now()
+ WHERE f.run_at <= now() AND f.destination NOT IN (SELECT unnest(%(known)s::text[]))
  UNION ALL
 SELECT NULL, NULL, NULL, NULL, NULL, extract(epoch FROM min(f.run_at) - now())::float8
   FROM first f
