@@ -21,7 +21,7 @@ from tests.bench.arrivals import HANGING, Arrivals
 from tests.bench.rig import ENVIRONMENT
 from tests.support.postgres import Postgres
 
-PATIENCE_S = 120.0
+PATIENCE_S = 90.0
 _REGISTER = "INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])"
 _INSERT = """
 INSERT INTO outbox.job (topic, destination, payload)

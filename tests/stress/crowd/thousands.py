@@ -18,7 +18,12 @@ _HEALTHY = [name for number, name in enumerate(_NAMES) if number % 5 > 1]
 CROWD = Destinations(_HEALTHY, hanging=_NAMES[0::5], refusing=_NAMES[1::5])
 CONTROL = Destinations(_HEALTHY)
 _JOINED = "SELECT count(*) > 0 FROM outbox.replica"
-_FAILED = "SELECT count(DISTINCT j.destination) FROM outbox.attempt a JOIN outbox.job j ON j.id = a.job_id"
+_FAILED = """
+SELECT count(*)
+  FROM (SELECT unnest(%s::text[])
+        INTERSECT
+        SELECT j.destination FROM outbox.attempt a JOIN outbox.job j ON j.id = a.job_id) failed
+"""
 _OWN_FAULTS = "SELECT count(*) FROM outbox.attempt WHERE detail LIKE '%Too many open files'"
 _RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
 
@@ -50,6 +55,7 @@ class Measured:
     postgres_ms_a_job: float
     healthy_attempts_failed: int
     attempts_without_a_file: int
+    broken_not_tried: int
     most_files: int
     hanging_at_the_end: int
 
@@ -87,10 +93,16 @@ async def _all_have_failed(runs: Sequence[Run], plan: Plan) -> None:
         await asyncio.sleep(1)
         for run in runs:
             run.count_files()
-    async with asyncio.timeout(PATIENCE_S):
-        for run in runs:
-            while await run.value(_FAILED) < len(run.destinations.hanging) + len(run.destinations.refusing):
-                await asyncio.sleep(0.5)
+    until_s = time.monotonic() + PATIENCE_S
+    for run in runs:
+        while await _not_tried(run) and time.monotonic() < until_s:
+            await asyncio.sleep(0.5)
+
+
+async def _not_tried(run: Run) -> int:
+    """The broken destinations that have not failed yet."""
+    broken = [*run.destinations.hanging, *run.destinations.refusing]
+    return len(broken) - await run.value(_FAILED, broken)
 
 
 async def _produce(runs: Sequence[Run], names: Iterator[str], plan: Plan, until: Callable[[], bool]) -> list[list[int]]:
@@ -130,6 +142,7 @@ async def _measured(
         postgres_ms_a_job=round(1000 * postgres_s / len(jobs), 2),
         healthy_attempts_failed=await run.charged(),
         attempts_without_a_file=await run.value(_OWN_FAULTS),
+        broken_not_tried=await _not_tried(run),
         most_files=run.most_files,
         hanging_at_the_end=hanging_at_the_end,
     )
@@ -144,6 +157,7 @@ def faults(plan: Plan, crowd: Measured, control: Measured, *, noisy: bool) -> li
     first_s = crowd.first_p50_s if noisy else crowd.first_longest_s
     p99_ms = min(crowd.p99_of_turns_ms) if noisy else crowd.p99_ms
     checks = {
+        "a broken destination got no attempt": crowd.broken_not_tried > 0,
         "a healthy job lost an attempt": crowd.healthy_attempts_failed > 0,
         "an attempt was charged for the replica's lack of files": crowd.attempts_without_a_file > 0,
         "destinations that hang again hold over a quarter of the files": crowd.hanging_at_the_end > plan.hard_limit / 4,
