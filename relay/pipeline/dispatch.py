@@ -100,7 +100,8 @@ class Dispatcher:
         queue = self._queues[name]
         if queue.account.waits or (queue.has_timer and queue.flow.wait_s(time.monotonic()) > 0):
             return True
-        return queue.short_of_slots and queue.account.fails and self._slots.rule.crowded
+        # In a crowd, it gets no slot beside that of its open request.
+        return queue.short_of_slots and queue.flow.in_flight > 0 and queue.account.fails and self._slots.rule.crowded
 
     @property
     def slots(self) -> FairSlots:

@@ -88,6 +88,7 @@ class FairSlots:
         #: The destinations that are in line.
         self.waiting = 0
         self._quarter = size // 4
+        self._three_quarters = size - self._quarter
         self._quarter_left = self._quarter
         self._most = most_for_one(size)
         self._held_untried = self._held_failing = 0
@@ -112,6 +113,10 @@ class FairSlots:
 
     def take(self, account: Account, wanted: int, now_s: float) -> int:
         """Gives the destination up to `wanted` more slots, and returns how many. Without any slot it waits in line."""
+        # The usual case comes first, since it runs for every job.
+        if not account.fails and now_s - account.answered_s <= RECENT_S and self.held + wanted <= self._three_quarters:
+            self._count(account, wanted)
+            return wanted
         granted = min(wanted, self.available(account, now_s))
         if granted:
             self._grant(account, granted)
@@ -186,7 +191,7 @@ class FairSlots:
     def _most_of(self, account: Account, now_s: float) -> int:
         """How many slots the destination may hold, by the table of further slots."""
         others = self.held - account.held
-        ample = self.size - self._quarter - others
+        ample = self._three_quarters - others
         if account.fails:
             return 0 if self.crowded else min(ample, account.held + self._quarter_left)
         if now_s - account.answered_s <= RECENT_S:

@@ -33,7 +33,7 @@ class Names:
             return self._original(host, *arguments, **options)
         self.asked.append(name)
         if name.startswith("hangs."):
-            self.released.wait(30)
+            self.released.wait(120)
         addresses = self.answers.get(name, ["127.0.0.1"])
         if not addresses:
             raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
