@@ -18,6 +18,7 @@ from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
 from relay.model.marks import Mark, Unfinished
 from relay.operator.status import DestinationStatus, WaitingLane, counted_destinations, lanes_to_read, share
+from relay.operator.vacuum import vacuum_holder
 from relay.rules.cooldown import Cooldown
 from relay.rules.marks import DEAD_ROWS
 from relay.telemetry import event
@@ -131,7 +132,7 @@ class Sampler:
         [vacuum] = await transaction.fetch("vacuum", {})
         held_back = vacuum.lasting and vacuum.dead_rows >= DEAD_ROWS
         mark, jobs = await self._marker.move(transaction, last) if held_back else (None, None)
-        return [*await _of_jobs(transaction, jobs), *_of_vacuum(vacuum)], mark
+        return [*await _of_jobs(transaction, jobs), *_of_vacuum(vacuum, marked=held_back)], mark
 
     def _report_clock(self) -> None:
         """Logs once when this machine's clock and the database's differ, and once when they agree again."""
@@ -169,8 +170,10 @@ async def _of_jobs(transaction: Transaction, jobs: Sequence[Unfinished] | None) 
     ]
 
 
-def _of_vacuum(vacuum: Row) -> list[Gauge]:
+def _of_vacuum(vacuum: Row, *, marked: bool) -> list[Gauge]:
+    holder = vacuum_holder(vacuum, marked=marked)
     return [
+        *([Gauge("relay.vacuum.holder", "", holder.label, holder.dead_rows)] if holder else []),
         Gauge("relay.vacuum.held", "", "", vacuum.held_s),
         Gauge("relay.vacuum.horizon", "", "", vacuum.held_transactions),
         Gauge("relay.table.dead_rows", "", "", vacuum.dead_rows),

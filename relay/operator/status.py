@@ -12,6 +12,7 @@ from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.fleet import Disagreement
 from relay.model.marks import Unfinished
 from relay.operator.traffic import Traffic, recent
+from relay.operator.vacuum import VacuumHolder, vacuum_holder
 from relay.rules import unfinished
 from relay.rules.condition import Condition, obstacle, summarise
 from relay.rules.text import counted
@@ -94,7 +95,8 @@ class WaitingLane:
 class Status:
     """Everything that `relay status` shows. Counts stop at `cap`.
 
-    `lanes` are those with the oldest holders, among a sample from each destination.
+    `lanes` are those with the oldest holders, among a sample from each destination. `vacuum_holder` is None unless
+    somebody holds back vacuum.
     """
 
     cap: int
@@ -102,6 +104,7 @@ class Status:
     lanes: list[WaitingLane]
     unrouted: int
     replicas: list[LiveReplica]
+    vacuum_holder: VacuumHolder | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,8 +118,9 @@ class Forecast:
 async def status(database: Database, registered: int) -> Status:
     """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
-    [samples] = await database.transact(("sample", {}))
-    jobs = await marks.unfinished_since(database, marks.loaded(samples[0].mark) if samples else None)
+    samples, [vacuum] = await database.transact(("sample", {}), ("vacuum", {}))
+    mark = marks.loaded(samples[0].mark) if samples else None
+    jobs = await marks.unfinished_since(database, mark)
     found, [(unrouted,)], replicas, published, attempts, fingerprints = await database.transact(
         ("status", {"cap": cap, "running": True, "marked": jobs is not None}),
         ("unrouted", {"cap": cap}),
@@ -147,6 +151,7 @@ async def status(database: Database, registered: int) -> Status:
         lanes=[row.into(WaitingLane) for row in lanes],
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
+        vacuum_holder=vacuum_holder(vacuum, marked=mark is not None),
     )
 
 

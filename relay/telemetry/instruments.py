@@ -301,6 +301,7 @@ INSTRUMENTS = (
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),
     _sampled("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),
     _sampled("relay.vacuum.horizon", "{transaction}", (), "Transactions since the oldest one that holds back vacuum."),
+    _sampled("relay.vacuum.holder", "{row}", ("holder",), "Dead rows of the job table, by who holds back vacuum."),
     _sampled("relay.table.dead_rows", "{row}", (), "Dead rows of the job table."),
     Instrument(
         kind="gauge",

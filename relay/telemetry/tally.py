@@ -29,6 +29,11 @@ class Gauge(NamedTuple):
     reason: str
     value: float
 
+    @property
+    def holder(self) -> str:
+        """The label of `relay.vacuum.holder`. It is stored as `reason`, since older replicas read only four fields."""
+        return self.reason
+
 
 class Buckets:
     """A histogram since the start: the number of values between two bounds, and the sum of all values."""

@@ -1,10 +1,13 @@
 """Whether deliveries cost more, or an urgent job waits longer, where a table is large or in trouble.
 
-`python -m tests.bench.troubles [--quick] [--backlog JOBS] [--seconds SECONDS]`. In each case one replica delivers as
-fast as it can from a backlog that is held at its size while jobs go in and out, beside what is in trouble; every 20 ms
-a job of the most urgent priority is committed for the same destination. What counts is the ratio to the first case, a
-backlog of 1,000 and nothing else. `tests.bench.flat` has the pages that a claim touches in these cases. With
-`--backlog` the only other case is one of that size.
+`python -m tests.bench.troubles [--quick] [--backlog JOBS] [--held] [--seconds SECONDS]`. In each case one replica
+delivers as fast as it can from a backlog that is held at its size while jobs go in and out, beside what is in trouble;
+every 20 ms a job of the most urgent priority is committed for the same destination. What counts is the ratio to the
+first case, a backlog of 1,000 and nothing else. `tests.bench.flat` has the pages that a claim touches in these cases.
+With `--backlog` the only other case is one of that size, and with `--held` the one with an open transaction.
+
+That case is measured for three minutes, so that it includes the rarest periodic work. The speed of a machine changes in
+such a time, so the first case runs beside it once more, on a second server.
 """
 
 import argparse
@@ -14,7 +17,7 @@ import statistics
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import psycopg
 
@@ -26,6 +29,7 @@ from tests.support.postgres import Postgres
 
 MOST = 1.5
 SECONDS = 6.0
+HELD_SECONDS = 180.0
 SLOTS = 64
 _TICK_S = 0.01
 _TICKS_A_PROBE = 2
@@ -67,12 +71,16 @@ class Case:
 
 @dataclass(frozen=True)
 class Cost:
-    """Deliveries a second, the CPU time of each but its INSERT, and how long urgent jobs were on their way."""
+    """Deliveries a second, the CPU time of each but its INSERT, and how long urgent jobs were on their way.
+
+    `beside` is the cost of the first case, where that ran at the same time.
+    """
 
     per_s: float
     client_ms: float
     postgres_ms: float
     waits_ms: Sequence[float]
+    beside: "Cost | None" = None
 
     @property
     def median_ms(self) -> float:
@@ -80,7 +88,8 @@ class Cost:
         return statistics.median(self.waits_ms)
 
     def ratios(self, base: "Cost") -> dict[str, float]:
-        """How much more each costs than in another case."""
+        """How much more each costs than in the case beside it, or else in `base`."""
+        base = self.beside or base
         return {
             "client": self.client_ms / base.client_ms,
             "PG": self.postgres_ms / base.postgres_ms,
@@ -145,8 +154,8 @@ class _Load:
         return sorted(max(0.0, 1000 * (self._arrivals.at_s[job] - at_s)) for job, at_s in self.committed_s.items())
 
 
-async def _cost(rig: Rig, postgres: Postgres, case: Case, seconds: float) -> Cost:
-    """Runs one case, whose table is filled."""
+async def _cost(rig: Rig, postgres: Postgres, case: Case, seconds: float, ready: asyncio.Barrier) -> Cost:
+    """Runs one case, whose table is filled. The measurement begins when all cases that run together are `ready`."""
     async with Arrivals() as arrivals, await psycopg.AsyncConnection.connect(rig.dsn, autocommit=True) as connection:
         own = {"url": arrivals.url("/"), "max_in_flight": SLOTS}
         async with contextlib.AsyncExitStack() as stack:
@@ -159,6 +168,7 @@ async def _cost(rig: Rig, postgres: Postgres, case: Case, seconds: float) -> Cos
             while len(arrivals.at_s) < case.churn:
                 await load.replace()
                 await asyncio.sleep(_TICK_S)
+            await ready.wait()
             await load.run(_SETTLES_S)
             load.committed_s.clear()
             before, cpus = len(arrivals.at_s), cpu.Meter(postgres, [replica])
@@ -193,12 +203,32 @@ def _fill(rig: Rig, case: Case) -> None:
         connection.execute("VACUUM ANALYZE outbox.job")
 
 
-def costs(sandbox: Sandbox, postgres: Postgres, chosen: Sequence[Case], seconds: float) -> dict[str, Cost]:
+def _cost_beside_the_first(rig: Rig, postgres: Postgres, case: Case, seconds: float) -> Cost:
+    """Runs one case, whose table is filled, and at the same time the first case on a server of its own."""
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_OPTIONS) as second:
+        other, first, ready = Rig(sandbox, second), backlog(1_000), asyncio.Barrier(2)
+        _fill(other, first)
+
+        async def both() -> Cost:
+            cost, beside = await asyncio.gather(
+                _cost(rig, postgres, case, seconds, ready), _cost(other, second, first, seconds, ready)
+            )
+            return replace(cost, beside=beside)
+
+        return asyncio.run(both())
+
+
+def costs(
+    sandbox: Sandbox, postgres: Postgres, chosen: Sequence[Case], seconds: float, held_seconds: float
+) -> dict[str, Cost]:
     """Each case, one after the other."""
     rig, found = Rig(sandbox, postgres), {}
     for case in chosen:
         _fill(rig, case)
-        found[case.name] = asyncio.run(_cost(rig, postgres, case, seconds))
+        if case.churn:
+            found[case.name] = _cost_beside_the_first(rig, postgres, case, held_seconds)
+        else:
+            found[case.name] = asyncio.run(_cost(rig, postgres, case, seconds, asyncio.Barrier(1)))
     return found
 
 
@@ -228,12 +258,17 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="a twentieth of the sizes")
     parser.add_argument("--backlog", type=int, help="only one of so many jobs, beside a small one")
-    parser.add_argument("--seconds", type=float, help="of each case; 60 include every kind of maintenance")
+    parser.add_argument("--held", action="store_true", help="only the one with an open transaction")
+    parser.add_argument("--seconds", type=float, help="of each case")
     arguments = parser.parse_args()
     quick, jobs = arguments.quick, arguments.backlog
     chosen = [backlog(1_000), backlog(jobs)] if jobs else cases(0.05 if quick else 1.0)
+    if arguments.held:
+        chosen = [chosen[0], *(case for case in chosen if case.churn)]
+    seconds = arguments.seconds or (SECONDS / 2 if quick else SECONDS)
+    held_seconds = arguments.seconds or (SECONDS if quick else HELD_SECONDS)
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_OPTIONS) as postgres:
-        faults = table(costs(sandbox, postgres, chosen, arguments.seconds or (SECONDS / 2 if quick else SECONDS)))
+        faults = table(costs(sandbox, postgres, chosen, seconds, held_seconds))
     for fault in faults:
         print(f"troubles: {fault}, more than {MOST}", file=sys.stderr)
     return int(bool(faults))

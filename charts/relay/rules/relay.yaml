@@ -72,12 +72,19 @@ groups:
           summary: Events of the relay could not be written, so their subscribers do not get them
 
       - alert: RelayVacuumHeldBack
-        expr: max by (namespace, job) (relay_vacuum_held_seconds) > 900 or max by (namespace, job) (relay_vacuum_horizon) > 1e6
-        for: 5m
+        # The dead rows come first: recurring entities can fall behind within minutes. The last part is for a sample
+        # of an older replica, which names no holder.
+        expr: |
+          max by (namespace, job, holder) (relay_vacuum_holder) > 5e4
+            or max by (namespace, job, holder) (relay_vacuum_holder) and on (namespace, job)
+              (max by (namespace, job) (relay_vacuum_held_seconds) > 900 or max by (namespace, job) (relay_vacuum_horizon) > 1e6)
+            or on (namespace, job)
+              (max by (namespace, job) (relay_vacuum_held_seconds) > 900 or max by (namespace, job) (relay_vacuum_horizon) > 1e6)
+        for: 1m
         labels:
           severity: warning
         annotations:
-          summary: Vacuum cannot remove dead rows from the job table; claims get slower
+          summary: Vacuum of the job table is held back{{ with $labels.holder }} by {{ . }}{{ end }}, so claims get slower; end the transaction or drop the slot, with the statement that `relay status` prints
 
       - alert: RelayBreakerOpen
         expr: max by (namespace, job, destination) (relay_breaker_state{reason=~"half_open|open"}) > 0

@@ -28,6 +28,8 @@ def attention(overview: Overview) -> list[Remark]:
     if overview.unrouted:
         jobs = counted(overview.unrouted, "unrouted job", cap=overview.cap)
         remarks.append(Remark(None, f"{jobs}: no destination subscribed to the topic"))
+    if overview.vacuum_holder:
+        remarks.append(Remark(None, overview.vacuum_holder.sentence))
     return remarks
 
 

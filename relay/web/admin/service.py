@@ -25,6 +25,7 @@ from relay.operator.selection import IndexPosition, Selection
 from relay.operator.status import LiveReplica, WaitingLane
 from relay.operator.tail import EndedAttempt, newest
 from relay.operator.traffic import Step, traffic
+from relay.operator.vacuum import VacuumHolder
 from relay.rules.redrive import JobSummary, Report
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import chosen, selection
@@ -67,6 +68,7 @@ class Overview:
     lanes: list[WaitingLane]
     unrouted: int
     replicas: list[LiveReplica]
+    vacuum_holder: VacuumHolder | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,9 @@ class AdminService:
             )
             for each in status.destinations
         ]
-        return Overview(self.replica, status.cap, destinations, status.lanes, status.unrouted, status.replicas)
+        return Overview(
+            self.replica, status.cap, destinations, status.lanes, status.unrouted, status.replicas, status.vacuum_holder
+        )
 
     async def traffic(self, period: str, destination: str | None = None) -> list[Step]:
         """Returns what all replicas did in one of the PERIODS, for one destination or for all together."""

@@ -1,4 +1,4 @@
-"""How often maintenance reads the index entries of delivered jobs while vacuum is held back."""
+"""How often statements read the index entries of delivered jobs while vacuum is held back."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -8,12 +8,14 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
+from relay.database.store import rows
+from relay.model.claim import Cursor, Range
 from tests.integration.database.backlog import freeze
 from tests.integration.database.plan import Mode, Planner, buffers
 from tests.support.postgres import Postgres
 
 _FILL = """
-INSERT INTO outbox.destination (name) VALUES ('shop');
+INSERT INTO outbox.destination (name) VALUES ('shop'), ('lanes');
 INSERT INTO outbox.job (destination, topic, payload)
 SELECT 'shop', 't', to_json(repeat('x', 500)) FROM generate_series(1, 10000)
 """
@@ -31,6 +33,33 @@ STATEMENTS: dict[str, Parameters] = {
     "status": {"cap": 50, "running": False, "marked": False},
     "expired_leases": {"destinations": ["shop"], "limit": 200},
 }
+NO_RANGES: Parameters = {"destinations": [], "priorities": [], "retries": [], "after_run_at": [], "after_id": []}
+EARLIER = 300  # jobs of the lane in _WEAR
+# Each job of a lane has a page of its own, as it has among the jobs of many entities.
+_WEAR = """
+ALTER TABLE outbox.job SET (fillfactor = 10);
+INSERT INTO outbox.job (destination, topic, entity_key, payload)
+SELECT 'lanes', 't', 'e', to_json(repeat('x', 500)) FROM generate_series(1, 300);
+DO $$
+DECLARE
+    next_id bigint;
+BEGIN
+    FOR next_id IN SELECT id FROM outbox.job WHERE destination = 'lanes' LOOP
+        UPDATE outbox.job
+           SET status = 'running', claims = 1, locked_by = 'first', locked_until = now()
+         WHERE id = next_id;
+        UPDATE outbox.job
+           SET status = 'done', holds_lane = false, locked_by = NULL, locked_until = NULL,
+               finished_at = now() - interval '1 h'
+         WHERE id = next_id;
+    END LOOP;
+END
+$$
+"""
+_NEXT = """
+INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('lanes', 't', 'e', '{}') RETURNING run_at
+"""
+LEASE: Parameters = {"locked_by": "first", "lease_s": 60.0}
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +70,7 @@ def held_back(postgres: Postgres, template: str) -> Iterator[Planner]:
         freeze(connection)
         holder.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         holder.execute("SELECT FROM outbox.destination")
-        for each in (_FILL, _CLAIM, _SETTLE, "ANALYZE outbox.job"):
+        for each in (_FILL, _CLAIM, _SETTLE, _WEAR, "ANALYZE outbox.job"):
             connection.execute(each.encode())
         with closing(Planner(dsn)) as planner:
             yield planner
@@ -55,3 +84,38 @@ def test_a_statement_passes_the_dead_entries_only_once(held_back: Planner, name:
         pages = buffers(held_back.explain(name, STATEMENTS[name], mode, analyze=True))
     assert one_pass > 1_000
     assert pages / one_pass < 1.3
+
+
+@pytest.mark.parametrize("mode", get_args(Mode))
+def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mode) -> None:
+    with held_back.knowing("analysed"):
+        [(now_s, last_id)] = held_back.fetch("SELECT extract(epoch FROM now())::float8, max(id) FROM outbox.job")
+        statements: dict[str, Parameters] = {
+            "first_pending": {"served": ["shop", "lanes"], "since_s": now_s, **NO_RANGES},
+            "unfinished": {"ids": list(range(9891, 9901)), "after": last_id, "limit": 100},
+            "status": {"cap": 50, "running": True, "marked": True},
+            "lanes": {"destinations": ["lanes"], "walk": 9, "first_ids": [], "show": 9, "cap": 9, "retired": True},
+        }
+        pages = {name: buffers(held_back.explain(name, each, mode, analyze=True)) for name, each in statements.items()}
+    assert max(pages.values()) < EARLIER / 2, pages
+
+
+@pytest.mark.parametrize("mode", get_args(Mode))
+def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(held_back: Planner, mode: Mode) -> None:
+    def passes(name: str, parameters: Parameters) -> int:
+        return buffers(held_back.explain(name, {**parameters, **LEASE}, mode, analyze=True)) // EARLIER
+
+    def claim_the_next_job() -> int:
+        [(run_at,)] = held_back.fetch(_NEXT)
+        ranges = rows.claim_parameters([Range("lanes", 1, 8, 8, Cursor(run_at))], narrow=False)
+        return passes("claim", {**ranges, "payload_bytes": 1 << 20})
+
+    with held_back.knowing("analysed"):
+        # One pass is the check of the unique index, when a job starts.
+        assert claim_the_next_job() == 2
+        assert claim_the_next_job() == 0
+        held_back.fetch(
+            "UPDATE outbox.job SET status = 'dead', holds_lane = false, locked_by = NULL, locked_until = NULL,"
+            " finished_at = now() WHERE destination = 'lanes' AND status = 'running' RETURNING id"
+        )
+        assert passes("settle_lanes", rows.lane_parameters({("lanes", "e"): True}, settled=True)) == 2

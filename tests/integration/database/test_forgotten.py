@@ -7,6 +7,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.store.jobs import Store
+from relay.database.store.marks import look
 from tests.conftest import POOLER, Connection
 from tests.integration.database.crash import CrashingDatabase, crashable
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
@@ -68,6 +69,17 @@ async def test_a_crash_loses_only_claims_without_an_entity_key(store: Store, cra
         assert await jobs.statuses() == ["running", "running"]
 
     assert await crash(work) == ["running", "pending"]
+
+
+async def test_a_crash_ends_the_marks_that_a_lost_claim_would_be_behind(database: str, crash: Crash) -> None:
+    async def era() -> str | None:
+        async with Database(database, name="marks") as connections, connections.transaction() as transaction:
+            return (await look(transaction)).era
+
+    before = await era()
+    assert await era() == before
+    await crash(lambda jobs: jobs.change(0, "priority = 1"))
+    assert await era() not in (before, None)
 
 
 async def test_a_job_with_an_entity_key_makes_its_claim_durable(store: Store, crash: Crash) -> None:

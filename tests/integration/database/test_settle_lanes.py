@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from psycopg import sql
 
+from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.operator.registry import Destinations
@@ -121,6 +122,21 @@ async def test_a_late_result_starts_no_second_job_in_its_lane(store: Store, othe
     assert (settled_ids(settled), settled.started) == (set(), [])
     assert await jobs.statuses(head, second) == ["running", "blocked"]
     assert await claim(other) == []
+
+
+async def test_a_late_result_starts_no_lower_job_beside_a_running_one(store: Store, jobs: Jobs) -> None:
+    lower = await jobs.skip_id()
+    running = await jobs.add("e")
+    [old] = await claim(store)
+    await jobs.change(running, "locked_by = 'second', claims = 2")
+    await jobs.add("e", id=lower)
+    assert await claim(store) == []
+    with pytest.raises(CONFLICTS):
+        await store.settle([done(old, chain=True)])
+    # The settler tries again without a chain.
+    assert (await store.settle([done(old)])).started == []
+    assert await claim(store) == []
+    assert await jobs.statuses(lower, running) == ["blocked", "running"]
 
 
 async def test_each_lane_of_a_batch_advances_by_its_own_outcome(store: Store, jobs: Jobs) -> None:

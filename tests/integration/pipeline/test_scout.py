@@ -88,6 +88,17 @@ async def test_it_waits_for_the_next_job_that_becomes_due(
     assert 100.0 < await scout_of(store, connections, replica).step() < 200.0
 
 
+async def test_while_vacuum_is_held_back_it_polls_from_marks_and_less_often(
+    store: Store, connections: Database, connection: Connection
+) -> None:
+    replica = Surroundings()
+    replica.announce()
+    await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
+    await insert(connection, 1)
+    assert await scout_of(store, connections, replica, held_rows=10_000).step() == 0.25
+    assert replica.policy.next_claim_in_s() == 0.0
+
+
 async def test_it_does_not_poll_again_within_50_ms(store: Store, connections: Database, connection: Connection) -> None:
     replica = Surroundings()
     scout = scout_of(store, connections, replica)

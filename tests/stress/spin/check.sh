@@ -39,6 +39,8 @@ check 'second statement in the first snapshot' 'invalid end state' -DONE_SNAPSHO
 check "claim without the holder's lock" 'invalid end state' -DNO_HOLDER_LOCK
 check 'claim of a holder that has stopped running' 'assertion violated (((holder<3)' -DSTALE_HOLDER -DFAILS=1
 check 'settle without the fence' 'assertion violated (token[ended]==my_token)' -DNO_FENCE -DEXPIRIES=1
+check 'claim that looks only for higher ids' 'assertion violated (((holder<' -DSOLE_ABOVE
+check 'settle that looks only behind its own job' 'invalid end state' -DFROM_ENDED
 check 'discard that advances the lane once' 'invalid end state' -DDISCARD -DONCE
 check 'cancel that advances the lane once' 'invalid end state' -DCANCEL -DONCE
 check 'discard that locks the lane again and advances it once' 'invalid end state' -DDISCARD -DLOCKED_AGAIN

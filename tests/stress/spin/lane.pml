@@ -21,6 +21,10 @@
  *   -DSTALE_HOLDER    A claim starts a job that was running in its snapshot but has stopped since. It overtakes a lower
  *                     one.
  *   -DNO_FENCE        A settle matches by id alone. A late result ends the claim of another relay.
+ *   -DSOLE_ABOVE      A claim takes its due job for the lane's only one if it sees no higher id. It overtakes a lower
+ *                     one.
+ *   -DFROM_ENDED      A settle looks for the next job only behind the one that it has ended, which would skip the
+ *                     lane's dead index entries. A lower job that was committed late is stranded.
  *   -DONCE            An operator advances the lane only in the transaction of the change. A job is stranded, since a
  *                     lower one that is committed late can run and end without seeing the change.
  *   -DLOCKED_AGAIN    An operator does the same, but locks the lane again after the change and unblocks the job that it
@@ -136,6 +140,30 @@ inline find_holder() {
     }
 }
 
+/* The lowest job in the snapshot that holds the lane, whether another one runs or not; 0 for none. */
+#ifdef FROM_ENDED
+#define FOUND(j) (HOLDS(seen[j]) && j > ended)
+#else
+#define FOUND(j) HOLDS(seen[j])
+#endif
+inline find_lowest() {
+    holder = (FOUND(1) -> 1 : (FOUND(2) -> 2 : (FOUND(3) -> 3 : 0)))
+}
+
+/* A claim needs no other look-up if it has locked one due job, and the snapshot has no other job in the lane. */
+#ifdef SOLE_ABOVE
+#define OTHER(k, j) (k > j && HOLDS(seen[k]))
+#else
+#define OTHER(k, j) (k != j && HOLDS(seen[k]))
+#endif
+#define SOLE(j) (is_due[j] && is_due[1] + is_due[2] + is_due[3] == 1 && !OTHER(1, j) && !OTHER(2, j) && !OTHER(3, j))
+inline find_holder_to_claim() {
+    d_step {
+        holder = (SOLE(1) -> 1 : (SOLE(2) -> 2 : (SOLE(3) -> 3 : 0)));
+        if :: holder == 0 -> find_holder() :: else fi
+    }
+}
+
 inline release_locks() {
     if :: locker[1] == me -> locker[1] = 0 :: else fi;
     if :: locker[2] == me -> locker[2] = 0 :: else fi;
@@ -190,7 +218,7 @@ inline claim() {
     d_step { BEGIN; take_snapshot() }
     /* SKIP LOCKED does not wait, so the three are one step. */
     d_step { lock_due(1); lock_due(2); lock_due(3) }
-    find_holder();
+    find_holder_to_claim();
     ended = 0; started = 0; failed = false;
 #ifdef NO_HOLDER_LOCK
     has_lock = holder != 0;
@@ -225,13 +253,13 @@ inline claim() {
 }
 
 /* The second statement of a settle, a reclaim or an operation. The first one changed job `ended` to `outcome`; 0 means
-   none. */
-inline advance(may_chain) {
+   none. If the lane was `settled`, the statement does not look for a running job. */
+inline advance(may_chain, settled) {
 #ifndef ONE_SNAPSHOT
     take_snapshot();
 #endif
     seen[ended] = outcome;
-    find_holder();
+    d_step { if :: settled -> find_lowest() :: else -> find_holder() fi };
     started = 0; unblocked = 0; failed = false;
     if
     :: (holder != 0 && holder != ended && (seen[holder] == blocked || (may_chain && seen[holder] == pending))) ->
@@ -282,14 +310,23 @@ inline settle() {
         :: state[ended] == running && owner[ended] == me && token[ended] == my_token ->
 #endif
             assert(IS_NEWEST);
-            advance(chain);
+            advance(chain, true);
             if
             :: failed -> d_step { release_locks(); seen[1] = absent; seen[2] = absent; seen[3] = absent; holder = 0;
                                   unblocked = 0; ended = 0; has_lock = false; failed = false; chain = false; END }
             :: else -> commit_settle(); break
             fi
         :: else -> /* fenced out */
-            d_step { release_locks(); request = 0; my_token = 0; reset(); chain = false }; break
+            d_step { release_locks(); ended = 0; outcome = absent };
+#ifndef UNORDERED
+            /* The second statement runs all the same, and another relay may be running a job of the lane. */
+            advance(chain, true);
+#endif
+            if
+            :: failed -> d_step { release_locks(); reset(); chain = false }
+            :: !failed && started + unblocked != 0 -> commit_settle(); break
+            :: else -> d_step { release_locks(); request = 0; my_token = 0; reset(); chain = false }; break
+            fi
         fi
     od
 }
@@ -306,7 +343,7 @@ inline reclaim() {
         fi
     };
     if
-    :: ended -> outcome = pending; advance(false); commit_settle()
+    :: ended -> outcome = pending; advance(false, false); commit_settle()
     :: else -> d_step { reset() }
     fi
 }
@@ -382,13 +419,13 @@ proctype Operator(byte me) {
         if :: holder != 0 && state[holder] == blocked -> unblocked = holder :: else fi;
         commit_settle()
 #else
-        advance(false);
+        advance(false, false);
         commit_settle();
 #ifndef ONCE
         /* By the time this has locked the lane, everything that began before that commit has ended. What begins later
            sees the change. */
         lock_lane();
-        advance(false);
+        advance(false, false);
         commit_settle()
 #endif
 #endif

@@ -384,6 +384,13 @@ def test_slow_claims_after_a_rest_are_long_and_start_2_s_early() -> None:
     assert start(replica.claim()) == Cursor(NOW - timedelta(seconds=2))
 
 
+def test_claims_use_marks_while_the_scout_does() -> None:
+    replica = Replica()
+    replica.claim(found=1)
+    replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, marked=True)
+    assert start(replica.claim()) != START
+
+
 def test_a_slow_scout_makes_claims_slow_until_its_next_poll() -> None:
     replica = Replica()
     replica.claim(found=1)

@@ -295,6 +295,20 @@ async def trouble(
         )
 
 
+@pytest.mark.parametrize(
+    ("dead_rows", "held_s", "fires"), [(40_000, 60, False), (60_000, 60, True), (10, 1000, True), (60_000, 1000, True)]
+)
+async def test_the_alert_names_who_holds_back_vacuum(
+    tmp_path: Path, dead_rows: int, held_s: int, *, fires: bool
+) -> None:
+    series = [
+        _series("relay_vacuum_holder", {**RELAY, "holder": "slot old"}, f"{dead_rows}x{MINUTES}"),
+        _series("relay_vacuum_held_seconds", RELAY, f"{held_s}x{MINUTES}"),
+    ]
+    expected = {alerting("RelayVacuumHeldBack", by="holder"): ['{holder="slot old"}'] if fires else []}
+    assert await finds(tmp_path, series, expected) == ""
+
+
 async def test_each_trouble_makes_its_alert_fire(tmp_path: Path, troubled: Course) -> None:
     expected = {
         alerting("|".join(TROUBLE)): [f'{{alertname="{name}"}}' for name in TROUBLE],

@@ -211,6 +211,8 @@ async def test_a_standby_with_feedback_holds_back_vacuum() -> None:
                 async with Database(dsn, name="relay 1-00000000") as database, asyncio.timeout(30):
                     while not (await taken(database))["relay.vacuum.horizon", "", ""]:
                         await asyncio.sleep(0.05)
+                    while (await database.transact(("vacuum", {})))[0][0].kind != "standby":
+                        await asyncio.sleep(0.05)
 
 
 async def test_a_running_vacuum_does_not_hold_back_vacuum(

@@ -1,0 +1,62 @@
+"""Who holds back the vacuum of the job table, and how to end that."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from relay.database.row import Row
+from relay.rules.text import counted
+
+# A holder is named when the dead rows make replicas use marks, and otherwise when it has reached one of these ages.
+_HELD_S = 60.0
+_HELD_TRANSACTIONS = 100_000
+
+_REMEDIES = {
+    "session": "end its transaction, or run SELECT pg_terminate_backend({name})",
+    "standby": "end the oldest query on that standby, or set hot_standby_feedback = off there",
+    "slot": (
+        "end the oldest query on its standby, or, if that standby is gone for good, "
+        "run SELECT pg_drop_replication_slot('{name}')"
+    ),
+    "prepared": "have its owner finish it, with COMMIT PREPARED {gid} or ROLLBACK PREPARED {gid} in its database",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class VacuumHolder:
+    """What has kept vacuum from removing dead rows for so many `transactions`, and the `dead_rows` of the job table.
+
+    `name` is the process id of a session or of a standby's WAL sender, the name of a slot, or the id of a prepared
+    transaction.
+    """
+
+    kind: Literal["session", "standby", "slot", "prepared"]
+    name: str
+    role: str | None
+    application: str | None
+    transactions: int
+    dead_rows: int
+    remedy: str
+
+    @property
+    def label(self) -> str:
+        """Its name in a metric. Users choose no part of it, except for a slot's name, which is one plain word."""
+        return f"{self.kind} {self.name}"
+
+    @property
+    def sentence(self) -> str:
+        """The finding and its remedy."""
+        known = {"user": self.role, "application": self.application}
+        about = ", ".join(f"{what} {text}" for what, text in known.items() if text)
+        who = f"{self.label} ({about})" if about else self.label
+        return (
+            f"vacuum is held back by {who}, for {counted(self.transactions, 'transaction')} so far; "
+            f"{counted(self.dead_rows, 'dead row')} slow down claims: {self.remedy}"
+        )
+
+
+def vacuum_holder(row: Row, *, marked: bool) -> VacuumHolder | None:
+    """Returns the holder in a row of vacuum.sql; None if it does no harm yet. `marked`: the sample has a mark."""
+    if not ((marked and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
+        return None
+    remedy = _REMEDIES[row.kind].format(name=row.name, gid=row.gid)
+    return row.into(VacuumHolder, transactions=row.held_transactions, remedy=remedy)

@@ -1,0 +1,100 @@
+"""`relay status` and the sample name who holds back vacuum, also for a role that may not see other users' queries."""
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.cli.status_output import status_text
+from relay.database.connection.pool import Database
+from relay.database.store.clock import Clock
+from relay.maintenance.gauges import Sampler
+from relay.operator import vacuum
+from relay.operator.status import Status, status
+from relay.telemetry.tally import Tally
+from tests.conftest import Connection
+from tests.integration.database.jobs import Jobs
+from tests.support.table import PATIENCE_S
+
+SNAPSHOT = b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1"
+WRITE = b"SELECT pg_current_xact_id()"
+Named = Callable[[str], Awaitable[Status]]
+
+
+@pytest.fixture
+async def pool(open_database: Callable[..., Awaitable[Database]]) -> Database:
+    """The connections of a replica."""
+    return await open_database()
+
+
+@pytest.fixture
+async def holder(database: str) -> AsyncIterator[Connection]:
+    """A session of another user, whose application name has a terminal's escape sequence."""
+    async with await psycopg.AsyncConnection.connect(database, application_name="report\x1b[2J") as connection:
+        yield connection
+
+
+@pytest.fixture
+def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
+    """Returns the status once it names this holder. Autovacuum may have an older snapshot for a moment."""
+    monkeypatch.setattr(vacuum, "_HELD_TRANSACTIONS", 1)
+
+    async def named_(label: str) -> Status:
+        await jobs.add()
+        async with asyncio.timeout(PATIENCE_S):
+            while True:
+                found = await status(pool, 1)
+                if found.vacuum_holder and found.vacuum_holder.label == label:
+                    return found
+
+    return named_
+
+
+async def test_a_young_transaction_is_not_named(pool: Database, holder: Connection, jobs: Jobs) -> None:
+    await holder.execute(SNAPSHOT)
+    await jobs.add()
+    assert (await status(pool, 1)).vacuum_holder is None
+
+
+@pytest.mark.parametrize("statement", [SNAPSHOT, WRITE])
+async def test_a_session_is_named_with_the_statement_that_ends_it(
+    named: Named, holder: Connection, statement: bytes
+) -> None:
+    await holder.execute(statement)
+    pid = holder.info.backend_pid
+    text = status_text(await named(f"session {pid}"))
+    assert f"vacuum is held back by session {pid} (user postgres, application report" in text
+    assert f"SELECT pg_terminate_backend({pid})" in text
+    assert "\x1b" not in text
+
+
+async def test_a_writer_in_another_database_is_named_before_the_snapshots_that_it_holds_back(
+    named: Named, holder: Connection, database: str
+) -> None:
+    async with await psycopg.AsyncConnection.connect(make_conninfo(database, dbname="postgres")) as writer:
+        await writer.execute(WRITE)
+        await holder.execute(SNAPSHOT)
+        assert (await named(f"session {writer.info.backend_pid}")).vacuum_holder is not None
+
+
+async def test_the_remedy_for_a_prepared_transaction_can_be_run(named: Named, connection: Connection) -> None:
+    await connection.execute("BEGIN")
+    xid = await Jobs(connection).value("SELECT pg_current_xact_id()::xid::text")
+    await connection.execute("PREPARE TRANSACTION 'it''s {name}'")
+    rollback = b"ROLLBACK PREPARED 'it''s {name}'"
+    try:
+        assert rollback.decode() in status_text(await named(f"prepared {xid}"))
+    finally:
+        await connection.execute(rollback)
+
+
+async def test_the_sample_has_the_holder_as_a_label(named: Named, pool: Database, holder: Connection) -> None:
+    await holder.execute(SNAPSHOT)
+    await named(label := f"session {holder.info.backend_pid}")
+    one = Sampler(pool, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
+    async with asyncio.timeout(PATIENCE_S):
+        while [each.holder for each in one.gauges if each.name == "relay.vacuum.holder"] != [label]:
+            await one.step()

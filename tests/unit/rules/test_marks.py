@@ -1,0 +1,53 @@
+"""From where a reader continues."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from relay.model.marks import Look, Mark
+from relay.rules.marks import FullPasses, moved, start
+
+MARK = Mark(at_s=100.0, era="one", position=50, open={"old": 10, "unknown": None})
+BOTH = {"old": False, "unknown": False}
+
+
+def test_an_open_transaction_does_not_hold_the_mark_back() -> None:
+    assert start(MARK, Look(101.0, "one", BOTH)) == 50
+
+
+def test_a_reader_goes_back_to_where_an_ended_transaction_began() -> None:
+    assert start(MARK, Look(101.0, "one", {"unknown": False})) == 10
+    assert start(MARK, Look(101.0, "one", {"old": False})) is None
+
+
+def test_a_mark_ends_with_its_era_with_its_age_and_when_the_clock_is_set_back() -> None:
+    looks = [Look(101.0, "two", BOTH), Look(101.0, None, BOTH), Look(1000.0, "one", BOTH), Look(99.0, "one", BOTH)]
+    assert [start(MARK, look) for look in looks] == [None] * 4
+
+
+@given(st.lists(st.tuples(st.sampled_from(["begin", "prepare", "commit", "read"]), st.integers(0, 3)), max_size=60))
+def test_every_commit_is_behind_the_start_of_the_next_read(steps: list[tuple[str, int]]) -> None:
+    # For each session: the name of its transaction, and the time at which it began, which is the `run_at` of its job.
+    open_: dict[int, tuple[str, int]] = {}
+    unread: list[int] = []
+    mark = None
+    for now, (step, session) in enumerate([("read", 0), *steps, ("read", 0)]):
+        if step == "begin":
+            open_.setdefault(session, (f"open {now}", now))
+        elif step == "prepare" and session in open_:
+            open_[session] = f"prepared {open_[session][1]}", open_[session][1]
+        elif step == "commit" and session in open_:
+            unread.append(open_.pop(session)[1])
+        elif step == "read":
+            look = Look(now, "one", {name: name.startswith("prepared") for name, _ in open_.values()})
+            since = start(mark, look)
+            assert mark is None or (since is not None and all(since <= run_at for run_at in unread))
+            mark, unread = moved(mark, look, now), []
+
+
+def test_full_passes_take_half_a_percent_of_the_time_and_are_a_minute_apart() -> None:
+    passes = FullPasses()
+    assert passes.is_due(0.0)
+    passes.record(0.0, took_s=0.01)
+    assert (passes.is_due(59.0), passes.is_due(60.0)) == (False, True)
+    passes.record(0.0, took_s=5.0)
+    assert (passes.is_due(999.0), passes.is_due(1000.0)) == (False, True)
