@@ -37,6 +37,7 @@ RULES_FOR_STATES = {
     "job_blocked_has_an_entity",
     "job_finished_has_a_time",
     "job_holds_lane_until_finished",
+    "job_is_valid",
     "job_running_has_a_lease",
     "job_running_was_claimed",
     "job_status_is_known",
