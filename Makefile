@@ -99,7 +99,7 @@ nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
 	$(MAKE) soak MINUTES=30
 	$(MAKE) fuzz CASES=200000
-	$(MAKE) lanes retain fleet crowd replay faults resources bench troubles backlog held
+	$(MAKE) lanes latest retain fleet crowd replay faults resources bench troubles backlog held
 	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
@@ -196,6 +196,9 @@ pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, wi
 
 lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
 	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
+
+latest: $(READY) ## drain VERSIONS=1000 of each of 1,000 entities with latest_only and without; prints JSON
+	@$(BIN)/python -m tests.bench.latest $(if $(VERSIONS),--versions $(VERSIONS))
 
 retain: $(READY) ## measure what deleting finished rows costs concurrent claims, and bloat over 20 turnovers; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.bench.retain $(if $(QUICK),--quick) $(if $(JSON),--json)

@@ -38,6 +38,8 @@ CREATE TABLE outbox.backfill (
     numbered      bigint      NOT NULL DEFAULT 0,
     late          bigint      NOT NULL DEFAULT 0,
 
+    lacking       bigint      NOT NULL DEFAULT 0,
+
     CONSTRAINT backfill_pkey PRIMARY KEY (destination)
 );
 
@@ -57,6 +59,8 @@ COMMENT ON COLUMN outbox.backfill.numbered IS
     'How many of the reserved ids a merge has assigned: one to each job that it has scanned, in order.';
 COMMENT ON COLUMN outbox.backfill.late IS
     'Copies that follow a later job of their entity, which was sent before the merge.';
+COMMENT ON COLUMN outbox.backfill.lacking IS
+    'Selected jobs that were not copied, since a rule had discarded them at the source.';
 
 -- Reserves as many job ids as there may be jobs, and returns the first and the last. Producers that draw an id between
 -- the read and setval get one of the million before them.
@@ -103,6 +107,7 @@ COMMENT ON FUNCTION outbox.reserve_ids IS 'Reserves ids for the copies of a back
 -- routing draws the ids of an event in the order of its destinations' names.
 --
 -- A job that was discarded at the source is copied only if it has a twin, from which the copy then gets its content.
+-- The others are counted as `lacking` if a rule has discarded them.
 CREATE FUNCTION outbox.copy_jobs(destination text, width integer) RETURNS TABLE (scanned bigint, copied bigint)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -124,6 +129,7 @@ BEGIN
     WITH scanned AS MATERIALIZED (
         SELECT j.id, j.destination = b.source AS is_source, j.status = 'discarded' AS is_discarded, j.topic,
                j.entity_key, j.idempotency_key, j.created_at, coalesce(j.scheduled_at, j.created_at) AS due_at,
+               j.discard_reason,
                CASE WHEN j.destination = b.source
                     THEN coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) ELSE 0 END AS bytes
           FROM outbox.job j
@@ -165,18 +171,22 @@ BEGIN
          WHERE f.is_source
          ORDER BY f.id, abs(t.id - f.id)
     ),
-    wanted AS MATERIALIZED (
-        SELECT CASE WHEN f.is_discarded THEN m.twin_id ELSE f.id END AS id,
-               b.next_id - 1 + row_number() OVER (ORDER BY f.id) AS new_id
+    selected AS MATERIALIZED (
+        SELECT f.id AS source_id, CASE WHEN f.is_discarded THEN m.twin_id ELSE f.id END AS id
           FROM found f
           LEFT JOIN matched m ON m.id = f.id
          WHERE f.is_source
            AND (m.id IS NOT NULL
-                OR (NOT f.is_discarded
+                OR ((NOT f.is_discarded OR f.discard_reason IS NOT NULL)
                     AND f.topic IN (SELECT s.topic FROM subscribed s)
                     AND (b.since IS NULL OR f.created_at >= b.since)
                     AND (b.topic IS NULL OR f.topic = b.topic
                          OR (right(b.topic, 1) = '*' AND starts_with(f.topic, left(b.topic, -1))))))
+    ),
+    wanted AS MATERIALIZED (
+        SELECT s.id, b.next_id - 1 + row_number() OVER (ORDER BY s.source_id) AS new_id
+          FROM selected s
+         WHERE s.id IS NOT NULL
     ),
     replaced AS (
         DELETE FROM outbox.job j WHERE j.id IN (SELECT m.twin_id FROM matched m)
@@ -184,11 +194,13 @@ BEGIN
     added AS (
         -- created_at follows the order of ids, as everywhere.
         INSERT INTO outbox.job (id, destination, topic, entity_key, idempotency_key, created_at, run_at, scheduled_at,
-                                priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+                                priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body,
+                                expires_at)
         OVERRIDING SYSTEM VALUE
         SELECT w.new_id, b.destination, j.topic, j.entity_key, j.idempotency_key, b.started_at,
                greatest(b.started_at, j.scheduled_at), CASE WHEN j.scheduled_at > now() THEN j.scheduled_at END,
-               j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body
+               j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body,
+               j.expires_at
           FROM wanted w
           JOIN outbox.job j ON j.id = w.id
     ),
@@ -196,7 +208,8 @@ BEGIN
         UPDATE outbox.backfill k
            SET copied_up_to = coalesce((SELECT max(f.id) FROM found f), k.copied_up_to),
                next_id = k.next_id + (SELECT count(*) FROM wanted),
-               copied = k.copied + (SELECT count(*) FROM wanted)
+               copied = k.copied + (SELECT count(*) FROM wanted),
+               lacking = k.lacking + (SELECT count(*) FROM selected s WHERE s.id IS NULL)
          WHERE k.destination = b.destination
     )
     SELECT (SELECT count(*) FROM found), (SELECT count(*) FROM wanted);
@@ -321,12 +334,13 @@ AS $$
         -- created_at follows the order of ids, as everywhere.
         INSERT INTO outbox.job (id, destination, redrive, topic, entity_key, idempotency_key, created_at, run_at,
                                 scheduled_at, priority, max_attempts, content_type, traceparent, tracestate, headers,
-                                payload, body)
+                                payload, body, expires_at)
         OVERRIDING SYSTEM VALUE
         SELECT a.new_id, b.destination, j.id = ANY (late_ids), j.topic, j.entity_key, j.idempotency_key,
                b.started_at, greatest(b.started_at, j.scheduled_at),
                CASE WHEN j.scheduled_at > now() THEN j.scheduled_at END,
-               j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body
+               j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body,
+               j.expires_at
           FROM outbox.backfill b
           JOIN assigned a ON a.id = ANY (ids)
           JOIN outbox.job j ON j.id = a.id AND (j.destination = b.source AND j.status <> 'discarded') IS TRUE

@@ -21,6 +21,7 @@ CREATE TABLE outbox.replica (
     -- These reveal replicas that use one name for different receivers, which would split a destination's jobs.
     fingerprint  text,
     fingerprints jsonb       NOT NULL DEFAULT '{}',
+    knows_rules  boolean     NOT NULL DEFAULT false,
     CONSTRAINT replica_pkey PRIMARY KEY (name)
 );
 
@@ -37,6 +38,8 @@ COMMENT ON COLUMN outbox.replica.fingerprint IS
 COMMENT ON COLUMN outbox.replica.fingerprints IS
     'For each destination that it shares with a replica that has another fingerprint: such hashes of the URL and of '
     'each signing secret, and since when, in seconds since the epoch.';
+COMMENT ON COLUMN outbox.replica.knows_rules IS
+    'False for a replica of an earlier release, which sends expired, superseded and filtered jobs too.';
 
 
 -- Figures
@@ -68,6 +71,10 @@ CREATE TABLE outbox.traffic (
     backlog     integer     NOT NULL DEFAULT 0,
     dead        integer     NOT NULL DEFAULT 0,
     durations   integer[]   NOT NULL DEFAULT '{}',
+    -- The jobs that each rule has discarded.
+    expired     integer     NOT NULL DEFAULT 0,
+    superseded  integer     NOT NULL DEFAULT 0,
+    filtered    integer     NOT NULL DEFAULT 0,
     CONSTRAINT traffic_pkey PRIMARY KEY (step, at, destination),
     CONSTRAINT traffic_step_is_known CHECK (step IN ('minute', 'hour'))
 ) WITH (

@@ -48,6 +48,7 @@ BEGIN
                 NEW.status = 'pending' AND NEW.holds_lane AND NOT NEW.redrive AND NEW.attempts = 0 AND NEW.claims = 0
                 AND NEW.locked_until IS NULL AND NEW.finished_at IS NULL AND NEW.locked_by IS NULL
                 AND NEW.scheduled_at IS NULL AND NEW.reported_at IS NULL
+                AND (NEW.expires_at, NEW.discard_reason, NEW.superseded_by, NEW.revived) IS NULL
                 AND NEW.created_at = now() AND NEW.run_at = NEW.created_at
                 AND NEW.priority = ANY ('{0,1,2,3}') AND NEW.max_attempts IS NULL
                 AND NEW.body IS NULL AND NEW.content_type IS NULL AND NEW.headers IS NULL
@@ -78,6 +79,9 @@ BEGIN
             WHEN NEW.created_at IS DISTINCT FROM now() THEN 'created_at'
             WHEN NEW.scheduled_at IS NOT NULL THEN 'scheduled_at'
             WHEN NEW.reported_at IS NOT NULL THEN 'reported_at'
+            WHEN NEW.discard_reason IS NOT NULL THEN 'discard_reason'
+            WHEN NEW.superseded_by IS NOT NULL THEN 'superseded_by'
+            WHEN NEW.revived IS NOT NULL THEN 'revived'
         END;
         IF chosen IS NULL THEN
             -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.
@@ -187,6 +191,12 @@ BEGIN
                 USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken;
         END IF;
 
+        -- Replicas find a waiting job that has expired through outbox.expiry, below.
+        IF NEW.expires_at IS NOT NULL THEN
+            INSERT INTO outbox.expiry (check_at, job_id) VALUES (least(NEW.expires_at, now() + interval '1 h'), NEW.id)
+                ON CONFLICT DO NOTHING;
+        END IF;
+
         -- A row that has come this far can break the rules of job.sql only in these ways.
         doubtful := chosen IS NOT NULL OR NEW.priority <> 1 OR NEW.max_attempts IS NOT NULL
                     OR (NEW.payload IS NULL) = (NEW.body IS NULL);
@@ -224,10 +234,11 @@ BEGIN
             NEW.status := 'unrouted';
         ELSIF subscribers[2] IS NOT NULL THEN
             INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, run_at, scheduled_at, priority,
-                                    max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+                                    max_attempts, content_type, traceparent, tracestate, headers, payload, body,
+                                    expires_at)
             SELECT unnest(subscribers[2:]), NEW.topic, NEW.entity_key, NEW.idempotency_key, NEW.run_at,
                    NEW.scheduled_at, NEW.priority, NEW.max_attempts, NEW.content_type, NEW.traceparent, NEW.tracestate,
-                   NEW.headers, NEW.payload, NEW.body;
+                   NEW.headers, NEW.payload, NEW.body, NEW.expires_at;
         END IF;
     END IF;
 
@@ -325,6 +336,27 @@ $$;
 COMMENT ON FUNCTION outbox.subscribers IS 'The registered destinations that subscribe to a topic.';
 
 
+-- Jobs that expire
+--
+-- A claim finds out that a job has expired. But no claim may reach a job that is paused, blocked or in backoff, so the
+-- trigger notes when to look at each job that has an `expires_at`. A row is only a reminder: the job's own columns
+-- decide, and a delivery leaves the row alone. It is due within an hour, so that it does not outlast its job by long.
+
+-- This is a table and not an index of outbox.job, which every INSERT would pay for and no migration could build without
+-- blocking the producers.
+CREATE TABLE outbox.expiry (
+    check_at timestamptz NOT NULL,
+    job_id   bigint      NOT NULL,
+    CONSTRAINT expiry_pkey PRIMARY KEY (check_at, job_id)
+) WITH (
+    -- Every row is deleted, and each check would pass those at the front of the index.
+    autovacuum_vacuum_scale_factor = 0.01,
+    autovacuum_vacuum_threshold = 1000
+);
+
+COMMENT ON TABLE outbox.expiry IS 'When a replica checks whether a job with an expires_at still waits and has expired.';
+
+
 -- Jobs that are routed later
 --
 -- A job waits as `unrouted` for one of two reasons. If nobody subscribes to its topic, it waits for `relay route`. If
@@ -399,11 +431,19 @@ AS $$
                destination = (SELECT l.names[1] FROM locked l WHERE l.id = j.id)
          WHERE j.id = ANY (ARRAY(SELECT l.id FROM locked l))
     ),
+    -- An unrouted job does not expire, so its row may be gone.
+    noted AS (
+        INSERT INTO outbox.expiry (check_at, job_id)
+        SELECT now(), l.id FROM locked l WHERE l.expires_at IS NOT NULL
+            ON CONFLICT DO NOTHING
+    ),
     copied AS (
         INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, created_at, run_at, scheduled_at,
-                                priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body)
+                                priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body,
+                                expires_at)
         SELECT n.name, l.topic, l.entity_key, l.idempotency_key, l.created_at, l.run_at, l.scheduled_at,
-               l.priority, l.max_attempts, l.content_type, l.traceparent, l.tracestate, l.headers, l.payload, l.body
+               l.priority, l.max_attempts, l.content_type, l.traceparent, l.tracestate, l.headers, l.payload, l.body,
+               l.expires_at
           FROM locked l
          CROSS JOIN unnest(l.names[2:]) AS n (name)
          ORDER BY l.id, n.name
@@ -443,7 +483,8 @@ CREATE FUNCTION outbox.enqueue_ordered(
     body            bytea       DEFAULT NULL,
     content_type    text        DEFAULT NULL,
     traceparent     text        DEFAULT NULL,
-    tracestate      text        DEFAULT NULL
+    tracestate      text        DEFAULT NULL,
+    expires_at      timestamptz DEFAULT NULL
 ) RETURNS bigint
     LANGUAGE sql
     VOLATILE
@@ -451,11 +492,11 @@ CREATE FUNCTION outbox.enqueue_ordered(
 AS $$
     SELECT pg_advisory_xact_lock(hashtextextended(enqueue_ordered.entity_key, 7236828793));
     INSERT INTO outbox.job (topic, entity_key, payload, destination, idempotency_key, run_at, priority, max_attempts,
-                            headers, body, content_type, traceparent, tracestate)
+                            headers, body, content_type, traceparent, tracestate, expires_at)
     VALUES (enqueue_ordered.topic, enqueue_ordered.entity_key, enqueue_ordered.payload, enqueue_ordered.destination,
             enqueue_ordered.idempotency_key, enqueue_ordered.run_at, enqueue_ordered.priority,
             enqueue_ordered.max_attempts, enqueue_ordered.headers, enqueue_ordered.body, enqueue_ordered.content_type,
-            enqueue_ordered.traceparent, enqueue_ordered.tracestate)
+            enqueue_ordered.traceparent, enqueue_ordered.tracestate, enqueue_ordered.expires_at)
     RETURNING id;
 $$;
 

@@ -45,6 +45,13 @@ CREATE TABLE outbox.job (
     -- Compatibility: this column is state too, but PostgreSQL can add a column only at the end. It is rarely written.
     reported_at     timestamptz,
 
+    -- The rules that discard a job unsent (docs/operate/rules.md). A producer writes `expires_at`, and the relay the
+    -- others. All are NULL where no rule is used, and so take no space.
+    expires_at      timestamptz,
+    discard_reason  text,
+    superseded_by   bigint,
+    revived         boolean,
+
     CONSTRAINT job_pkey PRIMARY KEY (id)
 ) WITH (
     -- Each page has room for the new versions of its rows that the claim and the settle write.
@@ -77,6 +84,11 @@ COMMENT ON COLUMN outbox.job.scheduled_at IS
     'The run_at that the producer asked for, where it lay in the future; after a replay, when the job became due '
     'again.';
 COMMENT ON COLUMN outbox.job.reported_at IS 'When an event was written because this dead job holds back others.';
+COMMENT ON COLUMN outbox.job.expires_at IS 'No request starts after this time, unless the job is revived.';
+COMMENT ON COLUMN outbox.job.discard_reason IS
+    'The rule that has discarded the job: expired, superseded or filtered. Null if a person has.';
+COMMENT ON COLUMN outbox.job.superseded_by IS 'The later job of the lane for which this one was discarded.';
+COMMENT ON COLUMN outbox.job.revived IS 'True once a person has replayed or redriven the job; no rule applies to it.';
 
 
 -- Rules for every row

@@ -32,14 +32,14 @@ GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 -- A producer inserts jobs and reads their ids. It cannot read a payload, or change or delete a job.
 
 GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at, priority,
-              max_attempts, traceparent, tracestate),
+              max_attempts, traceparent, tracestate, expires_at),
       SELECT (id)
    ON outbox.job TO outbox_producer;
 
 -- ORMs name every column, and PostgreSQL demands the privilege even if the value is DEFAULT. insert.sql refuses any
 -- other value in these columns. The grant must name columns, since a role with INSERT on the whole table may set them.
 GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
-              scheduled_at, reported_at)
+              scheduled_at, reported_at, discard_reason, superseded_by, revived)
    ON outbox.job TO outbox_producer;
 
 GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
@@ -52,6 +52,7 @@ GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
 GRANT SELECT,         UPDATE, DELETE ON outbox.job             TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.destination     TO outbox_relay;
 GRANT SELECT,                 DELETE ON outbox.routing_failure TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.expiry          TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt         TO outbox_relay;
 GRANT SELECT, INSERT                 ON outbox.operation       TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.replica         TO outbox_relay;

@@ -19,12 +19,16 @@ from relay.rules.times import TimeRange
 
 @dataclass(frozen=True, slots=True)
 class _Copied:
-    """The result of a backfill. `late` copies are out of order; with `paused_why` the destination stays paused."""
+    """The result of a backfill. `late` copies are out of order; with `paused_why` the destination stays paused.
+
+    `lacking` jobs were not copied, since a rule had discarded them at the source.
+    """
 
     destination: str
     copied: int
     late: int
     paused_why: str | None
+    lacking: int
 
     def text(self, source: str) -> str:
         """The result as a sentence."""
@@ -99,9 +103,14 @@ async def backfill(
                 force=force,
                 kept_s=min(done_s, configured[new].retention.done_s or done_s),
             )
-    copied = _Copied(new, ended.copied, ended.late, ended.pause_why)
+    copied = _Copied(new, ended.copied, ended.late, ended.pause_why, ended.lacking)
     time_range = TimeRange(ended.since, None) if ended.since else None
     click.echo(output.as_json(copied, time_range) if as_json else copied.text(source))
+    if copied.lacking:
+        remark(
+            f"warning: {new} lacks {counted(copied.lacking, 'past job')} that {source} had discarded as expired, "
+            f"superseded or filtered; see `relay job list --destination {source} --status discarded`"
+        )
 
 
 async def _abort(settings: Settings, name: str, *, why: str | None, as_json: bool) -> None:

@@ -21,7 +21,7 @@ from relay.rules.times import TimeRange
 
 def has_filter(options: dict[str, Any]) -> bool:
     """Whether any filter was given."""
-    names = ("destination", "topic", "entity_key", "since", "until", "error")
+    names = ("destination", "topic", "entity_key", "since", "until", "error", "discard_reason")
     return any(options.get(name) is not None for name in names)
 
 
@@ -75,10 +75,10 @@ async def change_jobs(
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = load_settings(context)
     async with open_database(settings) as database:
-        event = "died" if kind is DeadLetters else "inserted"
+        event = "discarded" if selected.get("discard_reason") else "died" if kind is DeadLetters else "inserted"
         selection, time_range = await announce_range(database, Selection(**selected), event)
         text = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text
-        jobs = kind(database, actor=by)
+        jobs = kind(database, actor=by, max_ages_s=settings.max_ages_s())
         await check_destination(database, jobs, selection, settings)
         change = functools.partial(method, jobs, await jobs.pin(selection), why=why, rate_per_s=rate_per_s)
         report = None if yes and not dry_run else await change(dry_run=True)

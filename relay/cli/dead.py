@@ -11,6 +11,7 @@ from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
     all_of,
+    discard_reason_option,
     error_option,
     filter_options,
     ids_argument,
@@ -48,7 +49,7 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
     settings = load_settings(context)
     async with open_database(settings) as database:
         selection, time_range = await announce_range(database, Selection(**filters), "died")
-        dead_letters = DeadLetters(database, actor=actor())
+        dead_letters = DeadLetters(database, actor=actor(), max_ages_s=settings.max_ages_s())
         await check_destination(database, dead_letters, selection, settings)
         found = await dead_letters.find(selection)
     if as_json:
@@ -77,6 +78,7 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
 
 @dead.command()
 @all_of(*_CHANGE_OPTIONS)
+@discard_reason_option("Jobs that this rule has discarded, instead of dead letters. Reads the whole table.")
 @click.option("--force", is_flag=True, help="Also redrive jobs that later jobs of their entity may have overtaken.")
 @json_option
 @async_command
@@ -86,8 +88,12 @@ async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> 
     IDs may also name delivered jobs that retention has not deleted; they are sent with Relay-Redrive: true. A job is
     refused if later jobs of its entity may already have been delivered; --force sends it with Relay-Redrive: true.
 
+    IDs and --discard-reason also select jobs that a rule has discarded. No rule applies to a redriven job, so it is
+    sent even if it is past its expiry.
+
     \b
     Example: relay dead redrive --destination billing --error "503" --rate 50 --dry-run
+    Example: relay dead redrive --destination billing --discard-reason filtered --since 2h --dry-run
     """
     return await change_selected(context, DeadLetters, functools.partial(DeadLetters.redrive, force=force), **options)
 

@@ -11,6 +11,7 @@ from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
     all_of,
+    discard_reason_option,
     error_option,
     filter_options,
     ids_argument,
@@ -65,6 +66,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
 @job.command(name="list")
 @click.option("--status", type=click.Choice(list(STATUSES)), help="Only in this status.")
 @all_of(*filter_options("Inserted"), error_option)
+@discard_reason_option("Only if this rule has discarded it.")
 @click.option("--idempotency-key", "key", metavar="KEY", help="Only with this idempotency key.")
 @click.option(
     "--payload",

@@ -23,6 +23,7 @@ from relay.cli import output
 from relay.cli.backfill import backfill
 from relay.cli.dead import dead
 from relay.cli.destination import pause, ping, resume
+from relay.cli.filter_trial import filter_trial
 from relay.cli.ids import advance_ids
 from relay.cli.job import job
 from relay.cli.listen import listen
@@ -140,7 +141,8 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
     """Register the configured destinations, so that new jobs are routed to them.
 
     Run it at each deploy: replicas do not register their destinations. It changes nothing if the registry has a higher
-    registry.generation than this configuration.
+    registry.generation than this configuration, or if a destination has max_age_s, latest_only or a filter while a
+    replica of an earlier release runs.
 
     \b
     Example: relay sync --retire old-search
@@ -210,7 +212,10 @@ def demo(seconds: int, as_json: bool) -> None:
         fail(error)
 
 
-_COMMANDS = (listen, status, job, dead, replay, backfill, route, ping, pause, resume, tail, operations, advance_ids)
+_COMMANDS = (
+    *(listen, status, job, dead, replay, backfill, route, ping, pause, resume),
+    *(tail, operations, advance_ids, filter_trial),
+)
 for _command in _COMMANDS:
     main.add_command(_command)
 

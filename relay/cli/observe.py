@@ -59,10 +59,10 @@ async def status(context: click.Context, *, destination: str | None, as_json: bo
 @json_option
 @async_command
 async def tail(context: click.Context, *, destination: str | None, entity_key: str | None, as_json: bool) -> None:
-    """Follow attempts as they end, until Ctrl-C.
+    """Follow attempts as they end, and jobs as rules discard them, until Ctrl-C.
 
-    It reads the database every second, at most 1,000 failed and 1,000 delivered attempts each time. Deliveries are
-    missing if retention.done_s is 0.
+    It reads the database every second, at most 1,000 failed attempts and 1,000 finished jobs each time. Finished jobs
+    are missing if retention.done_s is 0.
 
     \b
     Example: relay tail --destination billing

@@ -11,6 +11,7 @@ from click.shell_completion import CompletionItem
 from relay.cli.runner import actor
 from relay.config import load
 from relay.errors import RelayError
+from relay.model.discard import DISCARD_REASONS
 from relay.rules.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
@@ -77,6 +78,11 @@ by_option = click.option(
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 why_option = click.option("--why", metavar="TEXT", help="The reason, recorded by `relay operations`.")
 json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+
+
+def discard_reason_option(effect: str) -> Option:
+    """The option --discard-reason; `effect` is its help."""
+    return click.option("--discard-reason", type=click.Choice(DISCARD_REASONS), help=effect)
 
 
 def since_option(event: str) -> Option:

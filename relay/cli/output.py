@@ -17,6 +17,7 @@ from relay.operator.registry import Paused, Synced
 from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
+from relay.rules.discard import described
 from relay.rules.redrive import JobSummary, Report
 from relay.rules.text import by_name, counted, escaped, printable_json
 from relay.rules.times import TimeRange, instant
@@ -109,8 +110,10 @@ def _facts(job: JobState) -> list[tuple[str, object]]:
         ("claims", job.claims if job.claims != job.attempts else None),
         ("priority", job.priority),
         ("due", instant(job.run_at) if job.status in {"pending", "blocked"} else None),
+        ("expires", instant(job.expires_at) if job.expires_at else None),
         ("replica", job.locked_by),
         ("redriven", "yes" if job.redrive else None),
+        ("rules", "none apply, since it was replayed or redriven" if job.revived and job.expires_at else None),
         ("body", f"{counted(job.body_bytes, 'byte')} of {job.content_type}"),
         ("traceparent", job.traceparent),
     ]
@@ -145,7 +148,7 @@ def jobs_text(jobs: Sequence[ListedJob]) -> str:
     rows = [
         (
             str(each.id),
-            each.status,
+            f"discarded: {described(each.discard_reason, each.superseded_by)}" if each.discard_reason else each.status,
             each.destination or "-",
             each.topic,
             escaped(each.entity_key or "-"),
@@ -194,6 +197,8 @@ def bulk_text(report: Report) -> str:
         text += f" ({by_name(report.destinations)})"
     if report.marked:
         text += f", {report.marked} of them marked Relay-Redrive"
+    if report.past_expiry:
+        text += f", {report.past_expiry} of them past their expiry"
     return text + (f", {report.refused} refused" if report.refused else "")
 
 
@@ -231,7 +236,10 @@ def _operation_row(each: Operation) -> tuple[str, ...]:
 def attempt_text(each: EndedAttempt) -> str:
     """A line of `relay tail`."""
     entity = f" {escaped(each.entity_key)}" if each.entity_key else ""
-    line = f"{instant(each.at)} {each.destination} job {each.job_id} {each.topic}{entity}, attempt {each.attempt}"
+    line = f"{instant(each.at)} {each.destination} job {each.job_id} {each.topic}{entity}"
+    if each.discard_reason is not None:
+        return f"{line}: {click.style(each.error, fg='yellow')}"
+    line += f", attempt {each.attempt}"
     if each.error is None:
         return f"{line}: {click.style('delivered', fg='green')}"
     return f"{line}: {click.style(escaped(each.error), fg='red')}"

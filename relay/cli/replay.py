@@ -80,7 +80,7 @@ async def _start(
     settings = load_settings(context)
     async with open_database(settings) as database:
         selection, time_range = await announce_range(database, Selection(**selected), "delivered")
-        replays = Replays(database, actor=by, configured=settings.destinations)
+        replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
         plan = await replays.plan(selection)
         for sentence in plan.remarks:
             remark(sentence)

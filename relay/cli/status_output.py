@@ -1,11 +1,12 @@
 """Formats the tables of `relay status`."""
 
 from relay.cli.output import capped, table
+from relay.model.discard import DISCARD_REASONS
 from relay.operator.configured import Configured, DestinationView
 from relay.operator.status import DestinationStatus, Status, WaitingLane
 from relay.operator.traffic import Traffic
 from relay.rules.fingerprints import described
-from relay.rules.text import counted, escaped
+from relay.rules.text import by_name, counted, escaped
 from relay.rules.times import duration, instant
 
 _TRAFFIC = ("ATTEMPTS", "LAST 5 MIN", "SUCCESS", "P50", "P99", "LAST HOUR", "SUCCESS", "P50", "P99")
@@ -25,6 +26,11 @@ def status_text(status: Status) -> str:
         lines += ["", *table([("LAST ERROR", "AT", "TRACE", "ERROR"), *rows])]
     if any(each.last_hour for each in status.destinations):
         lines += ["", *table([_TRAFFIC, *(_traffic_row(each) for each in status.destinations if each.last_hour)])]
+    if ruled := [each for each in status.destinations if each.discarded_last_hour]:
+        lines += [
+            "",
+            *table([("DISCARDED IN THE LAST HOUR", *map(str.upper, DISCARD_REASONS)), *map(_discards, ruled)]),
+        ]
     if status.lanes:
         titles = ("LONGEST-WAITING LANES", "HOLDER", "WHY", "BEHIND", "AGE")
         lines += ["", *table([titles, *(_lane_row(each, status.cap) for each in status.lanes)]), ""]
@@ -55,6 +61,7 @@ def destination_text(view: DestinationView, cap: int) -> str:
         ("dead", capped(status.dead, cap)),
         ("last 5 minutes", _traffic_text(status.last_5_min)),
         ("last hour", _traffic_text(status.last_hour)),
+        ("discarded in the last hour", by_name(status.discarded_last_hour) or None),
         *(_configuration(configured) if configured else [("configuration", "none on this machine")]),
     ]
     return "\n".join([status.name, *table([(f"  {name}", escaped(text)) for name, text in facts if text is not None])])
@@ -76,6 +83,9 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
         ("retries", delays),
         ("permanent statuses", ", ".join(map(str, configured.permanent_statuses)) or None),
         ("on dead", configured.on_dead),
+        ("max age", None if configured.max_age_s is None else duration(configured.max_age_s)),
+        ("latest only", ", ".join(configured.latest_only) or None),
+        ("filter", configured.filter),
     ]
 
 
@@ -95,6 +105,10 @@ def _traffic_cells(traffic: Traffic | None) -> tuple[str, ...]:
         return ("0", "-", "-", "-")
     times = ("-" if seconds is None else f"{seconds:.3f}s" for seconds in (traffic.p50_s, traffic.p99_s))
     return (str(traffic.attempts), f"{100 * traffic.success_ratio:.1f}%", *times)
+
+
+def _discards(each: DestinationStatus) -> tuple[str, ...]:
+    return (each.name, *(str(each.discarded_last_hour.get(reason, 0)) for reason in DISCARD_REASONS))
 
 
 def _lane_row(lane: WaitingLane, cap: int) -> tuple[str, ...]:

@@ -89,7 +89,7 @@ def _written(path: KeyPath, *settings: Settings) -> KeyPath:
 def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
     yield from _flat(configuration.settings.model_dump(exclude={"destinations"}), ())
     for destination in configuration.destinations:
-        keys = {**asdict(destination), "headers": dict(destination.headers)}
+        keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
         # These follow from other keys.
         del keys["withheld"], keys["oauth2"]
         if auth := configuration.settings.destinations[destination.name].auth:

@@ -12,6 +12,7 @@ from relay.config.value_types import (
     HeaderName,
     HeaderValue,
     Number,
+    PayloadFilter,
     Prefix,
     Proxy,
     RateTotal,
@@ -93,6 +94,9 @@ class Defaults(Section):
     """HTTP statuses that make a job a dead letter at once."""
     on_dead: Literal["block", "skip"] = "block"
     """Whether a dead letter blocks the later jobs of its entity, or is skipped."""
+    max_age_s: Seconds | None = None
+    """Age at which a job is discarded as expired, counted from its insert or from the `run_at` that its producer asked
+    for (docs/operate/rules.md). Default: never."""
     failing_after_s: Seconds = 300.0
     """Time without a delivery, while attempts fail, until the event `relay.destination.failing` is written."""
     pause_after_s: Seconds | None = None
@@ -223,6 +227,12 @@ class DestinationSettings(Defaults):
     """Topics that the destination subscribes to: a topic, `prefix.*`, or `*`, which excludes the relay's events
     (docs/operate/events.md). Without any, it receives only jobs that name it. A topic has 1 to 255 of the characters
     `A-Z a-z 0-9 _ . : / -` and begins with a letter, digit or `_`."""
+    latest_only: tuple[Topic, ...] = ()
+    """Topics whose payload is the entity's whole state. A waiting job is discarded as superseded if the next job of its
+    entity has the same one of these topics (docs/operate/rules.md)."""
+    filter: PayloadFilter = None
+    """Tests on the JSON payload, such as `{path: $.total, gte: 100}`. A job that fails them is discarded as filtered
+    (docs/operate/rules.md). Default: every job is sent."""
     secrets: tuple[Token, ...] = ()
     """Standard Webhooks signing secrets: `whsec_…`, or `whsk_…` (ed25519), with which the receiver needs only a public
     key. List the old and the new one during a rotation."""

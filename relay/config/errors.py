@@ -8,12 +8,26 @@ from typing import Any, get_args
 from pydantic import BaseModel, ValidationError
 
 from relay.errors import ConfigError
+from relay.rules.filter_syntax import FilterError
 from relay.rules.text import escaped
 
 KeyPath = tuple[str | int, ...]
 
 # The keys that a destination does not inherit from `defaults`.
-OWN_KEYS = {(key,) for key in ("url", "topics", "secrets", "signatures", "auth", "key_suffix", "insecure_http")}
+OWN_KEYS = {
+    (key,)
+    for key in (
+        "url",
+        "topics",
+        "latest_only",
+        "filter",
+        "secrets",
+        "signatures",
+        "auth",
+        "key_suffix",
+        "insecure_http",
+    )
+}
 # The values of these keys, and of all keys below them, are never shown.
 _SECRET_KEYS = {
     *("dsn", "listen_dsn", "password", "url", "secrets", "signatures", "auth", "headers", "proxy"),
@@ -89,7 +103,9 @@ def problems_of(error: ValidationError, tree: type[BaseModel]) -> Iterator[KeyPr
     for found in error.errors(include_url=False):
         # pydantic adds this part to the location when a mapping's key is wrong and not its value.
         path = tuple(part for part in found["loc"] if part != "[key]")
-        yield KeyProblem(path, _sentence(path, found, tree))
+        cause = found.get("ctx", {}).get("error")
+        within = cause.place if isinstance(cause, FilterError) else ()
+        yield KeyProblem((*path, *within), _sentence(path, found, tree))
 
 
 def _sentence(path: KeyPath, found: Mapping[str, Any], tree: type[BaseModel]) -> str:

@@ -16,7 +16,7 @@ _SHORTEST_TOKEN = 20
 _UNCHANGED = (
     *("topics", "deadline_s", "connect_timeout_s", "connection_max_age_s", "max_in_flight", "rate_per_s"),
     *("max_in_flight_total", "rate_per_s_total", "permanent_statuses", "on_dead", "key_form", "key_suffix", "egress"),
-    *("failing_after_s", "pause_after_s", "blocked_after_s"),
+    *("failing_after_s", "pause_after_s", "blocked_after_s", "max_age_s", "latest_only", "filter"),
 )
 
 

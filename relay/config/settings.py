@@ -104,6 +104,10 @@ class Settings(BaseSettings):
         """Return the names of all configured destinations, valid or not."""
         return frozenset(self.destinations) | {str(problem.destination) for problem in self._broken}
 
+    def max_ages_s(self) -> dict[str, float]:
+        """Return the `max_age_s` of each destination that has one."""
+        return {name: each.max_age_s for name, each in self.destinations.items() if each.max_age_s is not None}
+
     def broken_destinations(self) -> dict[str, str]:
         """Return the problems of each skipped destination, one a line; raises as `resolved_destinations` does."""
         _, skipped = self._resolved()

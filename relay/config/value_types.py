@@ -10,7 +10,9 @@ from relay.config.dsn import dsn_fault, holds_secret
 from relay.config.secrets import REFERENCE, Secret
 from relay.config.url import proxy_url, webhook
 from relay.config.yaml_scalars import spelled_number
+from relay.model.filter import Filter
 from relay.rules.durations import duration_s
+from relay.rules.filter_syntax import parse_filter
 from relay.rules.request import header_fault
 from relay.rules.signing import template_fault
 
@@ -113,6 +115,10 @@ def _network(text: str) -> str:
         raise ValueError(f"{error}; write a network such as 10.0.0.0/8") from None
 
 
+def _filter(value: object) -> Filter | None:
+    return None if value is None else parse_filter(value)
+
+
 def _number(value: object) -> object:
     # Python's booleans are numbers; those of YAML are not.
     if isinstance(value, bool):
@@ -177,6 +183,7 @@ Prefix = Annotated[str, AfterValidator(_prefix)]
 Egress = Annotated[
     str | tuple[str, ...], PlainValidator(_egress), WithJsonSchema({"type": "any, public, list of networks"})
 ]
+PayloadFilter = Annotated[Filter | None, PlainValidator(_filter), WithJsonSchema({"type": "filter"})]
 Reference = Annotated[Secret, PlainValidator(_reference), WithJsonSchema({"type": REFERENCE})]
 Token = Annotated[Secret, PlainValidator(_reference), _Trimmed, WithJsonSchema({"type": REFERENCE})]
 Dsn = Annotated[Secret, PlainValidator(_dsn), WithJsonSchema({"type": f"text, {REFERENCE}"})]

@@ -20,6 +20,7 @@ MAX_DEPTH = 20
 _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # The colon between a key and its value, with the spaces and comments before it.
 _COLON = re.compile(r"(\s|#.*+)*+:")
+_SETTINGS = "the file must be a mapping of settings, such as `destinations:`"
 
 
 def read_text(path: Path) -> str:
@@ -43,12 +44,14 @@ def read_text(path: Path) -> str:
         raise ConfigError(f"{path}:{line}: not {encoding} at byte {error.start}; save it as UTF-8") from None
 
 
-def parse_mapping(file: str, text: str, known_keys: Container[str]) -> tuple[dict[str, Any], Origin]:
+def parse_mapping(
+    file: str, text: str, known_keys: Container[str], *, expected: str = _SETTINGS
+) -> tuple[dict[str, Any], Origin]:
     """Return the mapping in the text of `file`, which is empty for an empty text, and the lines of its keys.
 
     Raises ConfigError if the text is not YAML or not a mapping, and for duplicate keys, keys that are not text, unknown
     tags, and aliases that expand without bound. The error quotes keys only, since a value may be a secret. Only
-    `known_keys` may be written without a colon.
+    `known_keys` may be written without a colon. `expected` is the error for a text that is no mapping.
     """
     try:
         document = parse(text)
@@ -56,7 +59,7 @@ def parse_mapping(file: str, text: str, known_keys: Container[str]) -> tuple[dic
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, Origin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
-            raise NotYamlError(_line(node), "the file must be a mapping of settings, such as `destinations:`")
+            raise NotYamlError(_line(node), expected)
         reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1)
         content = reader.mapping(node, ())
     except NotYamlError as error:

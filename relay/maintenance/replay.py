@@ -142,6 +142,7 @@ class Replayer:
             "until": replay.until,
             "left": replay.left,
             "width": _SCANNED_AT_ONCE,
+            "max_age_s": None,
         }
         *added, summary = await transaction.fetch("replay_scan", parameters)
         jobs = sum(row.jobs for row in added)

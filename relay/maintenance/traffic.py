@@ -5,7 +5,11 @@ from itertools import zip_longest
 
 from relay.database.connection.pool import Transaction
 from relay.database.store.rows import as_jsonb
+from relay.model.discard import DISCARD_REASONS
 from relay.telemetry.tally import Tally
+
+# The columns before `durations`.
+_COUNTS = ("delivered", "failed", *DISCARD_REASONS)
 
 
 class TrafficWriter:
@@ -17,17 +21,16 @@ class TrafficWriter:
         self._written: dict[str, list[int]] = {}
 
     async def write(self, transaction: Transaction, backlog: Mapping[str, Mapping[str, int]]) -> None:
-        """Adds the attempts since the last call, and the `backlog` of each destination. Writes nothing if all are 0."""
+        """Adds the counts since the last call, and the `backlog` of each destination. Writes nothing if all are 0."""
         counts = {
-            name: [each.delivered, sum(each.failed.values()), *each.attempt_s.counts]
+            name: [each.delivered, sum(each.failed.values()), *each.discarded.values(), *each.attempt_s.counts]
             for name, each in self._tally.of.items()
         }
         rows: dict[str, dict[str, object]] = {name: dict(waiting) for name, waiting in backlog.items()}
         for name, now in counts.items():
             new = [now - then for now, then in zip_longest(now, self._written.get(name, ()), fillvalue=0)]
             if any(new):
-                delivered, failed, *durations = new
-                rows.setdefault(name, {}).update(delivered=delivered, failed=failed, durations=durations)
+                rows.setdefault(name, {}).update(zip(_COUNTS, new, strict=False), durations=new[len(_COUNTS) :])
         if rows:
             listed = [{"destination": name, **row} for name, row in rows.items()]
             await transaction.fetch("traffic_write", {"rows": as_jsonb(listed)})

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Literal, NamedTuple
 
 from relay.model.delivery import Job, Token
+from relay.model.discard import Discarded
 
 
 class Capacity(NamedTuple):
@@ -87,11 +88,13 @@ class Settled:
     """The result of a settle: the settled claims, the next jobs that it started, and the destinations of those now due.
 
     A batch may have two outcomes of one job: a late one of a claim whose lease has expired, and one of the next claim.
+    `discarded` has the jobs that a rule has ended.
     """
 
     tokens: frozenset[Token]
     started: list[Job]
     due: list[str]
+    discarded: list[Discarded] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)

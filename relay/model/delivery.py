@@ -1,9 +1,12 @@
 """Values of one delivery: the job, the receiver's answer, the outcome, and what is written about the attempt."""
 
 import enum
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar, dataclass_transform
+
+from relay.model.discard import Discard
 
 _T = TypeVar("_T")
 
@@ -42,7 +45,8 @@ class Job:
     (`claims`, `locked_by`) is its fencing token: the number of this claim, and the replica and statement that made it.
     `attempts` includes this attempt. `chained` is how many jobs of its lane were started in a row without a claim.
     `due_s` is when it was first due, on this process's monotonic clock. It is the job's age according to the database,
-    subtracted from the time when the claim was sent.
+    subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
+    was replayed or redriven, so no rule discards it.
     """
 
     id: int
@@ -62,6 +66,8 @@ class Job:
     chained: int = 0
     locked_by: str = ""
     due_s: float = field(default=0.0, compare=False)
+    expires_s: float = field(default=math.inf, compare=False)
+    revived: bool = False
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
@@ -159,11 +165,11 @@ class Settlement:
     A `pending` job is due `delay_s` seconds after the database's now(). The attempt is not counted unless `charged`.
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
-    status of the `answer`.
+    status of the `answer`, and a `discarded` one the `discard` that a rule has decided.
     """
 
     job: Job
-    status: Literal["done", "pending", "dead"]
+    status: Literal["done", "pending", "dead", "discarded"]
     delay_s: float = 0.0
     charged: bool = True
     holds_lane: bool = False
@@ -172,6 +178,7 @@ class Settlement:
     failure: Failure | None = None
     duration_s: float | None = field(default=None, compare=False)
     answer: int | None = None
+    discard: Discard | None = None
 
     @property
     def run_at_offset_s(self) -> float:
@@ -197,6 +204,7 @@ class Settlement:
             self.failure,
             self.duration_s,
             self.answer,
+            self.discard,
         )
 
 

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
+from relay.model.filter import Filter
+
 OnDead = Literal["block", "skip"]
 Role = Literal["viewer", "admin"]
 KeyForm = Literal["plain", "structured"]
@@ -120,3 +122,6 @@ class Destination:
     egress: str | tuple[str, ...] = "any"
     tls: Tls = Tls()
     proxy: str | None = field(default=None, repr=False)
+    max_age_s: float | None = None
+    latest_only: tuple[str, ...] = ()
+    filter: Filter | None = None

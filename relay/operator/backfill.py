@@ -81,6 +81,7 @@ class Backfiller:
             earlier = None
         if earlier is None:
             await self._refuse(name, source)
+            await self._registry.refuse_ignored_rules([new])
             [[(now,)]] = await self._database.transact(("now", {}))
             since, _ = selection.bounds(now)
             asked = {**registration, "topic": selection.topic, "since": since}

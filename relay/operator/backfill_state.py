@@ -12,7 +12,8 @@ class Backfill:
     """A backfill of `destination` with the jobs of `source`, and which of its steps are done.
 
     Only a merge has a `phase`, and `late` copies; see `relay.operator.merge`. `pause_why` is the reason of the pause
-    that the destination has after the backfill.
+    that the destination has after the backfill. `lacking` counts the selected jobs that were not copied, since a rule
+    had discarded them at the source.
     """
 
     destination: str
@@ -26,6 +27,7 @@ class Backfill:
     late: int
     since: datetime | None
     pause_why: str | None
+    lacking: int
 
 
 async def all_backfills(database: Database) -> list[Backfill]:

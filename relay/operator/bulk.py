@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
@@ -11,6 +11,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.database.store import lanes
 from relay.database.store.bisect import Apply, bisect
+from relay.database.store.rows import as_jsonb
 from relay.errors import StoppedError
 from relay.operator.selection import IndexPosition, Selection, Walk
 from relay.rules.redrive import JobSummary, Report, explain
@@ -39,12 +40,13 @@ class Bulk:
     """Changes many jobs in small transactions. The audit log names `actor` for each change.
 
     `report` counts the changes so far, even if a later one fails. After `stop` is set, the current transaction ends and
-    StoppedError is raised.
+    StoppedError is raised. `max_ages_s` has the `max_age_s` of the destinations that have one.
     """
 
-    def __init__(self, database: Database, *, actor: str) -> None:
+    def __init__(self, database: Database, *, actor: str, max_ages_s: Mapping[str, float] | None = None) -> None:
         self._database = database
         self._actor = actor
+        self._max_ages_s = as_jsonb(dict(max_ages_s or {}))
         self.report: Report | None = None
         self.stop = asyncio.Event()
 
@@ -96,7 +98,8 @@ class Bulk:
 
     async def _by_id(self, ids: Sequence[int]) -> list[JobSummary]:
         """The jobs with these ids, by destination and id."""
-        [rows] = await self._database.transact(("by_id", {"ids": list(ids)})) if ids else [[]]
+        parameters = {"ids": list(ids), "max_ages_s": self._max_ages_s}
+        [rows] = await self._database.transact(("by_id", parameters)) if ids else [[]]
         return [row.into(JobSummary) for row in rows]
 
     async def _change(
@@ -130,7 +133,9 @@ class Bulk:
                     changed = await bisect(batch, act)
                 report.changed += len(changed)
                 report.left += len(batch) - len(changed)
+                expired = {each.id for each in batch if redrives and each.past_expiry}
                 for each in changed:
+                    report.past_expiry += each.id in expired
                     report.marked += each.marked
                     if each.destination is not None:
                         report.destinations[each.destination] = report.destinations.get(each.destination, 0) + 1

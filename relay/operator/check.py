@@ -169,7 +169,9 @@ async def _connected(
         for finding in _unserved(registered, await registry.served(), names):
             yield finding
         unfinished = [_unfinished(each) for each in await all_backfills(database) if not each.ended]
-        for finding in (*unfinished, *await _disagreements(database)):
+        ignored = await registry.ignored_rules(destinations)
+        outdated = [Finding("replicas", "warning", ignored)] if ignored else []
+        for finding in (*unfinished, *outdated, *await _disagreements(database)):
             yield finding
 
 

@@ -9,10 +9,10 @@ from relay.operator.status import DestinationStatus
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """The URL, the limits and the retry policy of a destination. A limit of None is no limit.
+    """The URL, the limits, the retry policy and the rules of a destination. A limit of None is no limit.
 
     The URL is shown without its query, and only its host if it is a secret. The limits whose name ends in `_total`
-    apply to all replicas together, the others to each.
+    apply to all replicas together, the others to each. The `filter` is JSON text.
     """
 
     url: str
@@ -24,6 +24,9 @@ class Configured:
     retry: RetryPolicy
     permanent_statuses: Sequence[int]
     on_dead: OnDead
+    max_age_s: float | None
+    latest_only: Sequence[str]
+    filter: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +49,9 @@ def configured(destination: Destination) -> Configured:
         destination.retry,
         sorted(destination.permanent_statuses),
         destination.on_dead,
+        destination.max_age_s,
+        list(destination.latest_only),
+        destination.filter.text if destination.filter else None,
     )
 
 

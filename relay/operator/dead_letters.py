@@ -14,6 +14,8 @@ from relay.rules.times import TimeRange
 
 # The count of jobs behind a dead letter stops here; see behind.sql.
 BEHIND_CAP = 100
+# How many jobs one statement scans for those that a rule has discarded.
+_WIDTH = 10_000
 
 # The (destination, id) of the last dead letter scanned, after which the next statement continues.
 Position = tuple[str, int]
@@ -74,7 +76,8 @@ class DeadLetters(Bulk):
         """Makes dead letters due again, with the same idempotency key and a new retry budget.
 
         With `delivered`, delivered jobs that are selected by id are sent again too. A job is refused if later jobs of
-        its entity may already have been delivered; `force` sends it anyway, marked.
+        its entity may already have been delivered; `force` sends it anyway, marked. Jobs that a rule has discarded are
+        selected by id or by `discard_reason`.
         """
         delivered = delivered and bool(selection.ids)
         parameters = {"force": force, "delivered": delivered, "actor": self._actor, "why": how.get("why")}
@@ -89,6 +92,9 @@ class DeadLetters(Bulk):
         return await self._change(selection, Report("discard", how.get("dry_run", False)), accepted, act, how)
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
+        if pinned.discard_reason is not None:
+            # No index has these jobs by destination, so this reads the whole table, in the order of each lane.
+            return [walk_of("oldest", pinned, IndexPosition(), _is_ruled_out, by_end=True, most=_WIDTH, width=_WIDTH)]
         return [_walk(pinned, IndexPosition(0, pinned.destination or ""))]
 
     async def _with_behind(self, jobs: Sequence[JobSummary], cap: int) -> list[JobSummary]:
@@ -98,6 +104,10 @@ class DeadLetters(Bulk):
     async def _behind(self, ids: Sequence[int], cap: int) -> dict[int, int]:
         [rows] = await self._database.transact(("behind", {"ids": list(ids), "cap": cap}))
         return dict(rows)
+
+
+def _is_ruled_out(job: JobSummary) -> bool:
+    return job.discard_reason is not None
 
 
 def _walk(pinned: Selection, start: IndexPosition, **filters: object) -> Walk:

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.model.delivery import JobStatus
+from relay.model.discard import DiscardReason
 from relay.operator.jobs import MOST, REACH
 from relay.operator.payloads import matching_payloads
 from relay.operator.selection import IndexPosition, Selection
@@ -38,7 +39,7 @@ _END = 294_276
 
 @dataclass(frozen=True, slots=True)
 class ListedJob:
-    """A job in a list. `error` is that of its last failed attempt."""
+    """A job in a list. `error` is that of its last failed attempt, `discard_reason` the rule that ended it."""
 
     id: int
     destination: str | None
@@ -51,6 +52,8 @@ class ListedJob:
     run_at: datetime
     finished_at: datetime | None
     error: str | None
+    discard_reason: DiscardReason | None
+    superseded_by: int | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -137,8 +137,8 @@ class Merge:
                 [missing] = await transaction.fetch("merge_missing", scan)
                 found = {"scanned_ids": missing.scanned_ids, "ids": missing.ids, "late_ids": missing.late_ids}
                 await transaction.fetch("merge_copy", {**self._parameters, **found})
-                copied_up_to = max(missing.scanned_ids, default=None)
-                await transaction.fetch("merge_copied", {**self._parameters, "up_to": copied_up_to})
+                progress = {"up_to": max(missing.scanned_ids, default=None), "lacking": missing.lacking}
+                await transaction.fetch("merge_copied", {**self._parameters, **progress})
 
     async def _move(self) -> None:
         before: int | None = _LAST_ID

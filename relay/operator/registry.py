@@ -15,6 +15,8 @@ from relay.model.destination import Destination
 from relay.operator.backfill_state import being_backfilled
 from relay.operator.leftovers import Inherited, Remaining, remaining
 from relay.operator.status import Forecast, Status, forecast, status
+from relay.rules.discard import rules_of
+from relay.rules.text import escaped
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +78,8 @@ class Destinations:
         """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
 
         Other destinations stay as they are. Raises RelayError and changes nothing if the registry has a higher
-        generation, or if a destination to retire is still configured or was never registered.
+        generation, if a destination to retire is still configured or was never registered, or if a live replica would
+        ignore the rules of a destination.
         """
         configured = {d.name: d for d in destinations}
         deploy = {"generation": generation, "actor": self._actor}
@@ -99,6 +102,7 @@ class Destinations:
         # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
         before = await self.registered()
         _refuse(set(configured), before, generation, retire)
+        await self.refuse_ignored_rules(destinations)
         # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
         inherited = await self._inherited(_new_names(destinations, before))
         locked: list[str] = []
@@ -112,6 +116,22 @@ class Destinations:
             left=remaining(await self.status(), retire) if retire else [],
             inherited=[each for each in inherited if each.destination in changed],
         )
+
+    async def ignored_rules(self, destinations: Sequence[Destination]) -> str | None:
+        """Returns a sentence if these destinations have rules, and a live replica of an earlier release knows none."""
+        ruled = [f"{each.name} has {' and '.join(rules)}" for each in destinations if (rules := rules_of(each))]
+        [replicas] = await self._database.transact(("replicas", {})) if ruled else [[]]
+        if not (older := [escaped(row.name) for row in replicas if not row.knows_rules]):
+            return None
+        return (
+            f"{', '.join(ruled)}, but replicas of an earlier release run ({', '.join(older)}), which would send the "
+            "jobs that these settings discard; replace all replicas first, then add the settings"
+        )
+
+    async def refuse_ignored_rules(self, destinations: Sequence[Destination]) -> None:
+        """Raises RelayError with the sentence of `ignored_rules`, if there is one."""
+        if sentence := await self.ignored_rules(destinations):
+            raise RelayError(f"{sentence}; nothing was changed")
 
     async def _inherited(self, names: Collection[str]) -> list[Inherited]:
         if not names:

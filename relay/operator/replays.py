@@ -1,7 +1,7 @@
 """Replays: plans, starts, lists and stops them. The replicas do the work; see relay/maintenance/replay.py."""
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
@@ -36,7 +36,8 @@ class Plan:
     """The jobs that a replay would send, and the first and last time of their delivery.
 
     `refused` has the number of jobs of each entity with more than 10,000, which is not sent. `kept_since` is the oldest
-    delivery that retention has kept. `range` is None without `since` and `until`.
+    delivery that retention has kept. `range` is None without `since` and `until`. `past_expiry` of the jobs are past
+    their `expires_at` or `max_age_s`, and are sent all the same.
     """
 
     destination: str
@@ -49,6 +50,7 @@ class Plan:
     #: What is missing or refused, in sentences.
     remarks: list[str] = field(default_factory=list)
     range: TimeRange | None = None
+    past_expiry: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,13 +89,21 @@ class Replay:
 class Replays:
     """The replays of delivered jobs. The audit log names `actor` for each start and stop.
 
-    `configured` names the configured destinations.
+    `configured` names the configured destinations, and `max_ages_s` has the `max_age_s` of those that have one.
     """
 
-    def __init__(self, database: Database, *, actor: str = "unknown", configured: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        database: Database,
+        *,
+        actor: str = "unknown",
+        configured: Collection[str] = (),
+        max_ages_s: Mapping[str, float] | None = None,
+    ) -> None:
         self._database = database
         self._actor = actor
         self._configured = configured
+        self._max_ages_s = max_ages_s or {}
 
     async def plan(self, selection: Selection) -> Plan:
         """Returns what a replay of the selected delivered jobs would send; `since` and `until` bound their delivery.
@@ -117,6 +127,8 @@ class Replays:
             await self._count(plan, selection, max(since or kept_since, kept_since), min(until or now, now))
             if not plan.jobs or (since is not None and since < kept_since):
                 plan.remarks.append(f"no job is kept that was delivered before {instant(kept_since)}")
+        if plan.past_expiry:
+            plan.remarks.append(f"{counted(plan.past_expiry, 'job')} past their expiry would be sent too")
         plan.remarks += [
             f"refused: entity {escaped(key)} has {counted(jobs, 'job')} in this range, more than {MOST_OF_ONE_ENTITY:,}"
             for key, jobs in sorted(plan.refused.items())[:_NAMED]
@@ -180,6 +192,7 @@ class Replays:
     async def _count(self, plan: Plan, selection: Selection, since: datetime, until: datetime) -> None:
         """Scans the range in short statements, and counts the matching jobs."""
         counts: Counter[str] = Counter()
+        expired: Counter[str] = Counter()
         scan: Parameters = {
             "replay_id": None,
             "destination": plan.destination,
@@ -188,6 +201,7 @@ class Replays:
             "entity_key": selection.entity_key,
             "until": until,
             "width": _WIDTH,
+            "max_age_s": self._max_ages_s.get(plan.destination),
         }
         after, scanned, left = since - timedelta(microseconds=1), _WIDTH, selection.limit
         while scanned >= _WIDTH and left != 0:
@@ -196,11 +210,13 @@ class Replays:
             after, scanned = summary.last_at, summary.scanned
             for row in entities:
                 counts[row.entity_key] += row.jobs
+                expired[row.entity_key] += row.past_expiry
                 left = None if left is None else left - row.jobs
                 plan.first_at = min(plan.first_at or row.first_at, row.first_at)
                 plan.last_at = max(plan.last_at or row.last_at, row.last_at)
         plan.refused = {key: jobs for key, jobs in counts.items() if key and jobs > MOST_OF_ONE_ENTITY}
         plan.jobs = counts.total() - sum(plan.refused.values())
+        plan.past_expiry = sum(jobs for key, jobs in expired.items() if key not in plan.refused)
         plan.entities = len(counts.keys() - plan.refused.keys() - {""})
 
 

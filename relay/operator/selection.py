@@ -23,7 +23,7 @@ class Selection:
     a waiting job was inserted; a timedelta counts back from the database's now(). `error` is part of the last attempt's
     error class and detail, in upper or lower case. `idempotency_key` selects jobs for an erasure. `limit` keeps the
     first jobs by destination and id. `unrouted` selects jobs without a subscriber instead of jobs that wait for a
-    destination.
+    destination. `discard_reason` selects the jobs that this rule has discarded.
     """
 
     ids: tuple[int, ...] = ()
@@ -36,6 +36,7 @@ class Selection:
     idempotency_key: str | None = None
     limit: int | None = None
     unrouted: bool = False
+    discard_reason: str | None = None
 
     def bounds(self, now: datetime) -> tuple[datetime | None, datetime | None]:
         """Returns `since` and `until` as times; a timedelta counts back from `now`."""
@@ -49,7 +50,7 @@ class Selection:
     @property
     def filters(self) -> dict[str, object]:
         """The parameters of the filters that apply to every kind of job."""
-        names = ("destination", "topic", "entity_key", "since", "until", "idempotency_key")
+        names = ("destination", "topic", "entity_key", "since", "until", "idempotency_key", "discard_reason")
         return {name: getattr(self, name) for name in names}
 
 

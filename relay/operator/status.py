@@ -1,7 +1,7 @@
 """A snapshot of the outbox: every destination, the lanes that have waited longest, and the live replicas."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from relay.database.connection.pool import Database
@@ -11,7 +11,7 @@ from relay.database.store import marks
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.fleet import Disagreement
 from relay.model.marks import Unfinished
-from relay.operator.traffic import Traffic, recent
+from relay.operator.traffic import Traffic, discarded, recent
 from relay.operator.vacuum import VacuumHolder, vacuum_holder
 from relay.rules import unfinished
 from relay.rules.condition import Condition, obstacle, summarise
@@ -35,6 +35,7 @@ class DestinationStatus:
     means "or more". So does any count of `blocked` if `blocked_more` is set. `condition` is what the live replicas know
     of it, None if no replica is connected. `last_5_min` and `last_hour` have the attempts of all replicas, None without
     any. `disagreement` is None unless live replicas have had different URLs or secrets for longer than a rollout.
+    `discarded_last_hour` has the number of jobs for each rule that has discarded any.
     """
 
     name: str
@@ -54,6 +55,7 @@ class DestinationStatus:
     last_5_min: Traffic | None = None
     last_hour: Traffic | None = None
     disagreement: Disagreement | None = None
+    discarded_last_hour: dict[str, int] = field(default_factory=dict)
 
     @property
     def remark(self) -> str | None:
@@ -130,7 +132,7 @@ async def status(database: Database, registered: int) -> Status:
         FINGERPRINTS,
     )
     known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
-    traffic = recent(attempts)
+    traffic, discards = recent(attempts), discarded(attempts)
     disagreeing = disagreements(fingerprints)
     destinations = [
         replace(
@@ -139,6 +141,7 @@ async def status(database: Database, registered: int) -> Status:
             last_5_min=traffic.get((each.name, 5)),
             last_hour=traffic.get((each.name, 60)),
             disagreement=disagreeing.get(each.name),
+            discarded_last_hour=discards.get(each.name, {}),
         )
         for each in counted_destinations(found, jobs, cap=cap)
     ]

@@ -1,4 +1,4 @@
-"""Follows attempts as they end."""
+"""Follows attempts as they end, and jobs as rules discard them."""
 
 import asyncio
 import contextlib
@@ -7,6 +7,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.model.discard import DiscardReason
+from relay.rules.discard import described
 
 _POLL_S = 1.0
 # Attempts are dated when their transaction begins, and seen after its commit.
@@ -17,7 +20,10 @@ WIDTH = 1_000
 
 @dataclass(frozen=True, slots=True)
 class EndedAttempt:
-    """An attempt that ended at this time. `error` is None if the job was delivered."""
+    """An attempt that ended at this time. `error` is None if the job was delivered.
+
+    With a `discard_reason` it is no attempt: that rule has discarded the job, and `error` says so.
+    """
 
     at: datetime
     job_id: int
@@ -27,13 +33,20 @@ class EndedAttempt:
     entity_key: str | None
     attempt: int
     error: str | None
+    discard_reason: DiscardReason | None
+    superseded_by: int | None
+
+    @property
+    def key(self) -> str:
+        """Tells it from all others. A discarded job has the `claim` of its last attempt."""
+        return f"{self.job_id}-{self.claim}" + ("-discarded" if self.discard_reason else "")
 
 
 async def newest(database: Database, *, destination: str | None, entity_key: str | None) -> list[EndedAttempt]:
     """Returns those of the last attempts that match, the newest first."""
     filters = {"since": "-infinity", "destination": destination, "entity_key": entity_key, "width": WIDTH}
     [rows] = await database.transact(("tail", filters))
-    return [row.into(EndedAttempt) for row in reversed(rows)]
+    return [_ended(row) for row in reversed(rows)]
 
 
 async def tail(
@@ -41,14 +54,20 @@ async def tail(
 ) -> AsyncIterator[EndedAttempt]:
     """Yields the attempts that match and end from now on, until `stop` is set."""
     [[(began,)]] = await database.transact(("now", {}))
-    since, known = began, set[tuple[int, int]]()
+    since, known = began, set[str]()
     while not stop.is_set():
         filters = {"since": since, "destination": destination, "entity_key": entity_key, "width": WIDTH}
         [[(now,)], rows] = await database.transact(("now", {}), ("tail", filters))
-        ended = [row.into(EndedAttempt) for row in rows]
+        ended = [_ended(row) for row in rows]
         for each in ended:
-            if (each.job_id, each.claim) not in known:
+            if each.key not in known:
                 yield each
-        since, known = max(began, now - _OVERLAP), {(each.job_id, each.claim) for each in ended}
+        since, known = max(began, now - _OVERLAP), {each.key for each in ended}
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), _POLL_S)
+
+
+def _ended(row: Row) -> EndedAttempt:
+    if row.discard_reason is None:
+        return row.into(EndedAttempt)
+    return row.into(EndedAttempt, error=f"discarded as {described(row.discard_reason, row.superseded_by)}")

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from relay.operator.audit import Operation
+from relay.rules.discard import described
 from relay.rules.request import valid_traceparent
 from relay.rules.why import FailedAttempt, JobState
 
@@ -34,6 +35,8 @@ def timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[M
         moments.append(Moment(job.finished_at, f"attempt {job.attempts} delivered it{answer}", job.duration_s))
     elif job.status == "dead":
         moments.append(Moment(job.finished_at, "became a dead letter"))
+    elif job.discard_reason is not None:
+        moments.append(Moment(job.finished_at, f"discarded as {described(job.discard_reason, job.superseded_by)}"))
     elif job.status == "discarded" and not operations:
         moments.append(Moment(job.finished_at, "discarded"))
     moments.sort(key=lambda each: each.at or job.created_at)

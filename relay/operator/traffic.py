@@ -6,6 +6,7 @@ from datetime import datetime
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
+from relay.model.discard import DISCARD_REASONS
 from relay.telemetry.tally import ATTEMPT_S
 
 # The periods of a chart, each with its steps.
@@ -63,7 +64,17 @@ def recent(rows: Sequence[Row]) -> dict[tuple[str, int], Traffic]:
             percentile(durations, 0.5),
             percentile(durations, 0.99),
         )
-        for destination, minutes, delivered, failed, durations in rows
+        for destination, minutes, delivered, failed, durations, _expired, _superseded, _filtered in rows
+        if delivered or failed
+    }
+
+
+def discarded(rows: Sequence[Row]) -> dict[str, dict[str, int]]:
+    """Converts the rows of traffic_recent.sql: the discards of the last hour, by destination and reason."""
+    return {
+        row.destination: {reason: jobs for reason in DISCARD_REASONS if (jobs := getattr(row, reason))}
+        for row in rows
+        if row.minutes == 60
     }
 
 

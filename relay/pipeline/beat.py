@@ -25,7 +25,8 @@ class Beat:
     """One statement every 5 s. It also refreshes the idle flag while this replica is `idle`.
 
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
-    changed, `on_routing_failure` when jobs wait for a replica to route them, and `clock` has the database's time.
+    changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
+    `expires_at`, and `clock` has the database's time.
     """
 
     def __init__(
@@ -35,6 +36,7 @@ class Beat:
         queues: Callable[[], Mapping[str, DestinationQueue]],
         on_change: Callable[[str], None],
         on_routing_failure: Callable[[], None],
+        on_expiring: Callable[[], None],
         idle: Callable[[], bool],
         clock: Clock,
     ) -> None:
@@ -43,6 +45,7 @@ class Beat:
         self._queues = queues
         self._on_change = on_change
         self._on_routing_failure = on_routing_failure
+        self._on_expiring = on_expiring
         self._idle = idle
         self._clock = clock
         self._resumed: Mapping[str, float] = {}
@@ -59,6 +62,8 @@ class Beat:
             self._on_change(name)
         if self._fleet.routing_failed:
             self._on_routing_failure()
+        if self._fleet.expiring:
+            self._on_expiring()
         outcomes = [queue.outcome(self._reported_s) for queue in self._queues().values()]
         for name, why in await self._fleet.report([each for each in outcomes if each is not None]):
             event(logging.WARNING, "destination_paused", destination=name, why=why)

@@ -10,9 +10,11 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
+from relay.model.discard import Discard
 from relay.model.served import ServedDestinations
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
+from relay.rules.discard import expiry, may_be_superseded, rejection
 from relay.rules.fair_slots import FairSlots
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
@@ -26,6 +28,7 @@ class Dispatcher:
 
     `group` owns the tasks. `deliver` makes one attempt, `settle` takes its outcome, `remaining_s` returns how long a
     job's lease still lasts, and `wake` asks for a claim for a destination that has free capacity again.
+    `look_ahead` takes a job that a later one may supersede, and returns it through `on_seen`.
     """
 
     def __init__(
@@ -37,6 +40,7 @@ class Dispatcher:
         settle: Callable[[Settlement], None],
         remaining_s: Callable[[Job], float],
         wake: Callable[[str], None],
+        look_ahead: Callable[[Job, Destination], None],
         payload_budget_bytes: int,
         connection_budget: int,
         rng: random.Random,
@@ -49,6 +53,7 @@ class Dispatcher:
         self._settle = settle
         self._remaining_s = remaining_s
         self._wake = wake
+        self._look_ahead = look_ahead
         self._payload_budget_bytes = payload_budget_bytes
         self._slots = SharedSlots(connection_budget, on_admitted=self.reconsider)
         self._rng = rng
@@ -138,7 +143,7 @@ class Dispatcher:
         self._slots.end_claim(queue)
 
     def accept(self, jobs: Sequence[Job]) -> None:
-        """Takes claimed jobs; each one starts, waits briefly for a slot, or is released.
+        """Takes claimed jobs; each one starts, waits briefly for a slot, is discarded by a rule, or is released.
 
         A job may be claimed again while its request is open: its lease expired, or a crash of the database lost the
         first claim. It is not sent a second time beside that request. It keeps its new lease until the request ends.
@@ -157,10 +162,42 @@ class Dispatcher:
                 self._settle(Settlement(job, "pending", charged=False))
             else:
                 self._count_bytes(current, len(job.body))
-                current.put(job)
+                self._admit(current, job)
                 changed.add(job.destination)
         for name in changed:
             self._start(self._queues[name])
+
+    def _admit(self, queue: DestinationQueue, job: Job) -> None:
+        """Queues a claimed job, unless a rule discards it or may do so."""
+        destination = queue.destination
+        if destination.filter is None and not destination.latest_only:
+            queue.put(job)
+        elif discard := expiry(job, destination, time.monotonic()) or rejection(job, destination):
+            self._discard(queue, job, discard)
+        elif may_be_superseded(job, destination) and not self._must_not_wait(queue, job):
+            queue.undecided[job.token] = job
+            self._look_ahead(job, destination)
+        else:
+            queue.put(job)
+
+    def _must_not_wait(self, queue: DestinationQueue, job: Job) -> bool:
+        """Whether a job is sent without a look for newer versions, because otherwise none might ever be.
+
+        Only a superseded job chains beyond the limit, so its producer is faster than these looks. And a destination
+        that fails would lose its slot to those in line during each look, and so never get to its probe.
+        """
+        return job.chained > CHAIN_LIMIT or (queue.account.fails and self._slots.rule.waiting > 0)
+
+    def on_seen(self, job: Job, discard: Discard | None) -> None:
+        """Takes back a job from `look_ahead`, to discard or to send it. Ignores one that was released meanwhile."""
+        queue = self._queues.get(job.destination)
+        if queue is None or queue.undecided.pop(job.token, None) is None:
+            return
+        if discard is None:
+            queue.put(job)
+            self._start(queue)
+        else:
+            self._discard(queue, job, discard)
 
     def stop(self) -> None:
         """Starts no more jobs and releases the waiting ones; open requests go on."""
@@ -210,8 +247,10 @@ class Dispatcher:
     def _next(self, queue: DestinationQueue, now_s: float) -> Job | None:
         """Takes a slot for the next waiting job and returns the job, or None if none can start."""
         while not self._stopping and (job := queue.pop_startable(now_s)) is not None:
+            if discard := expiry(job, queue.destination, now_s):
+                self._discard(queue, job, discard)
             # The lease has to cover the attempt and its settle. The configuration is checked for the same margin.
-            if self._remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
+            elif self._remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
                 self._release(queue, job)
             elif self._slots.take_one(queue, now_s):
                 queue.start(job, now_s)
@@ -274,12 +313,26 @@ class Dispatcher:
             return False
         if queue.destination.max_in_flight_total is not None and self._remaining_s(settlement.job) <= 0:
             return False  # the job may be running elsewhere, so the next one would not replace it
-        free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s) and self._serves(queue)
-        return free and settlement.job.chained < CHAIN_LIMIT and not self._stopping
+        # A superseded job has not used its lane's turn, and passes it on.
+        superseded = settlement.discard is not None and settlement.discard.reason == "superseded"
+        free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s)
+        turn = superseded or (free and settlement.job.chained < CHAIN_LIMIT)
+        return turn and self._serves(queue) and not self._stopping
+
+    def _discard(self, queue: DestinationQueue, job: Job, discard: Discard) -> None:
+        """Settles a job that a rule discards. It has taken no slot, so flow control learns nothing of it."""
+        now_s = time.monotonic()
+        self._count_bytes(queue, -len(job.body))
+        settlement = Settlement(job, "discarded", charged=False, discard=discard)
+        self._settle(settlement.with_chain() if self._may_chain(queue, settlement, now_s) else settlement)
+        if discard.reason != "superseded":
+            self._wake(queue.destination.name)
 
     def _release_waiting(self, queue: DestinationQueue) -> None:
         while queue.waiting:
             self._release(queue, queue.pop())
+        while queue.undecided:
+            self._release(queue, queue.undecided.popitem()[1])
 
     def _release(self, queue: DestinationQueue, job: Job) -> None:
         self._count_bytes(queue, -len(job.body))

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 
 from relay.model.claim import Capacity, Limit
-from relay.model.delivery import AttemptResult, Failure, Job
+from relay.model.delivery import AttemptResult, Failure, Job, Token
 from relay.model.destination import Destination
 from relay.rules.fair_slots import Account
 from relay.rules.flow_control import SHORTAGE_S, FlowControl
@@ -42,6 +42,8 @@ class DestinationQueue:
         self.open_requests: dict[tuple[int, str], Job | None] = {}
         self.waiting: deque[Job] = deque()
         self.waiting_retries = 0
+        #: The jobs of which it is not known yet whether a later one supersedes them. They count as waiting.
+        self.undecided: dict[Token, Job] = {}
         self._put_s = 0.0
         #: Whether the last claim used up its capacity, so that more jobs may be due in the database. `retry_backlog`
         #: says the same of its capacity for retries.
@@ -166,9 +168,10 @@ class DestinationQueue:
 
     def _queued(self, now_s: float) -> int:
         """How many waiting jobs compete for the free slots; retries that may not start yet do not."""
+        queued = len(self.waiting) + len(self.undecided)
         if not self.waiting_retries:
-            return len(self.waiting)
-        return len(self.waiting) - max(0, self.waiting_retries - self.flow.free_for_retries(now_s))
+            return queued
+        return queued - max(0, self.waiting_retries - self.flow.free_for_retries(now_s))
 
     def ask_for_claim(self, now_s: float) -> bool:
         """Whether to claim again: more jobs are due, and half of those claimed ahead have started.

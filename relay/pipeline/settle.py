@@ -73,7 +73,8 @@ class Settler:
         """Writes one batch; returns the seconds until the next one may be due."""
         batch, patient = self._next_batch()
         self._writing = bool(batch)
-        pieces = [batch] if batch else []
+        # Discards have a statement of their own.
+        pieces = [each for each in ([s for s in batch if s.discard], [s for s in batch if not s.discard]) if each]
         try:
             while pieces:
                 sent_s = time.monotonic()

@@ -7,6 +7,8 @@
 | dead, does not block its lane              | with `force`, marked                | yes     |
 | delivered, selected by id, no entity key   | yes, marked                         | no      |
 | delivered, selected by id, with entity key | with `force`, marked                | no      |
+| discarded by a rule, no entity key         | yes                                 | no      |
+| discarded by a rule, with entity key       | with `force`, marked                | no      |
 | any other                                  | no                                  | no      |
 
 A marked job is sent with `Relay-Redrive: true`. The statements (redrive.sql, discard.sql) check the job again once they
@@ -19,6 +21,7 @@ from datetime import datetime
 from typing import Literal
 
 from relay.model.delivery import JobStatus
+from relay.model.discard import DiscardReason
 from relay.rules.text import counted
 
 _DONE = {
@@ -38,7 +41,8 @@ class JobSummary:
 
     `holds_lane` is false for a finished job, and for a dead one that does not block its lane. `behind` counts the jobs
     that wait behind it in its lane, up to a cap; None without `holds_lane`. `retry_at` is the time of its next attempt,
-    None unless it waits for a retry.
+    None unless it waits for a retry. `discard_reason` is the rule that has discarded it. A job is `past_expiry` after
+    its `expires_at`, or when it is older than the `max_age_s` of its destination.
     """
 
     id: int
@@ -53,6 +57,8 @@ class JobSummary:
     error: str | None
     behind: int | None = None
     retry_at: datetime | None = None
+    discard_reason: DiscardReason | None = None
+    past_expiry: bool = False
 
     @property
     def overtaken(self) -> bool:
@@ -71,7 +77,8 @@ class Report:
 
     `changed` jobs were; `marked` of them are sent with `Relay-Redrive: true`. `refused` jobs may not be changed;
     `force` would allow `overtaken` of them. `left` jobs were locked or changed by another session. `reasons` explains
-    `refused` and `left`, and what an erasure leaves.
+    `refused` and `left`, and what an erasure leaves. `past_expiry` of the redriven jobs are sent although they have
+    expired.
     """
 
     verb: Literal["redrive", "discard", "cancel", "retry", "erase"]
@@ -84,6 +91,7 @@ class Report:
     left: int = 0
     destinations: dict[str, int] = field(default_factory=dict)
     reasons: list[str] = field(default_factory=list)
+    past_expiry: int = 0
 
     @property
     def done(self) -> str:
@@ -96,14 +104,18 @@ def accepted(
 ) -> list[JobSummary]:
     """Returns the jobs that `report.verb` may change, and counts the others as refused.
 
-    `delivered` allows a redrive of delivered jobs.
+    `delivered` allows a redrive of delivered jobs. One that a rule has discarded can always be redriven.
     """
     redrives = report.verb == "redrive"
     statuses, wanted = (
         ({"dead", "done"}, "neither dead nor delivered") if redrives and delivered else ({"dead"}, "not dead")
     )
-    report.reasons += [f"job {job.id} is {job.status}, {wanted}" for job in jobs if job.status not in statuses]
-    known = [job for job in jobs if job.status in statuses]
+
+    def fits(job: JobSummary) -> bool:
+        return job.status in statuses or (redrives and job.discard_reason is not None)
+
+    report.reasons += [f"job {job.id} is {job.status}, {wanted}" for job in jobs if not fits(job)]
+    known = [job for job in jobs if fits(job)]
     allowed = [job for job in known if force or not redrives or not job.overtaken]
     report.overtaken += len(known) - len(allowed)
     report.refused += len(jobs) - len(allowed)

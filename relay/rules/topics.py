@@ -1,6 +1,7 @@
-"""Which topics belong to the relay."""
+"""Which topics belong to the relay, and which match a pattern."""
 
 import re
+from collections.abc import Iterable
 
 # The function outbox.is_event_topic has the same rule.
 _EVENT_TOPIC = re.compile(r"relay\.((backfill|destination|endpoint|entity|job|replay)\.|operation$)")
@@ -9,3 +10,11 @@ _EVENT_TOPIC = re.compile(r"relay\.((backfill|destination|endpoint|entity|job|re
 def is_event_topic(topic: str) -> bool:
     """Whether a topic is reserved for events of the relay. A subscription to `*` does not include these."""
     return _EVENT_TOPIC.match(topic) is not None
+
+
+def matches(patterns: Iterable[str], topic: str) -> bool:
+    """Whether one of the patterns matches a topic, as those of a subscription do: a topic, `prefix.*` or `*`."""
+    return any(
+        not is_event_topic(topic) if each == "*" else topic.startswith(each[:-1]) if each[-1] == "*" else topic == each
+        for each in patterns
+    )

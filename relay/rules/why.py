@@ -5,7 +5,9 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from relay.model.delivery import JobStatus
+from relay.model.discard import DiscardReason
 from relay.rules.condition import Condition, obstacle
+from relay.rules.discard import described
 from relay.rules.text import counted
 from relay.rules.times import duration, instant
 
@@ -62,7 +64,8 @@ class JobState:
 
     `ahead` counts the due jobs of the same destination and priority that are claimed first. `holder` is the job that
     holds the lane, which can be this one; None for a job in no lane. `failures` are in the order they happened. A
-    delivered job has the HTTP status of the `answer` and the duration of the attempt.
+    delivered job has the HTTP status of the `answer` and the duration of the attempt. `discard_reason` is the rule that
+    has discarded it. No rule applies to a `revived` job, which was replayed or redriven.
     """
 
     id: int
@@ -96,6 +99,10 @@ class JobState:
     holder: Holder | None
     operation: LastOperation | None
     failures: Sequence[FailedAttempt]
+    expires_at: datetime | None = None
+    discard_reason: DiscardReason | None = None
+    superseded_by: int | None = None
+    revived: bool = False
 
 
 def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -132,7 +139,21 @@ def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
     return f"; {counted(number, 'lease')} expired without a recorded outcome" if number else ""
 
 
+def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
+    detail = ""
+    if reason == "filtered":
+        detail = f", since its payload did not pass the filter of {job.destination}"
+    elif reason == "expired" and job.expires_at and job.finished_at and job.expires_at <= job.finished_at:
+        detail = f", since its expires_at was {instant(job.expires_at)}"
+    elif reason == "expired":
+        detail = f", since it was older than the max_age_s of {job.destination}"
+    ended = f"discarded at {instant(job.finished_at)} as {described(reason, job.superseded_by)}{detail}"
+    return f"{ended}; `relay dead redrive {job.id}` sends it after all"
+
+
 def _discarded(job: JobState) -> str:
+    if job.discard_reason is not None:
+        return _discarded_by_rule(job, job.discard_reason)
     operation = job.operation
     if operation is None:
         return f"discarded at {instant(job.finished_at)}"

@@ -1,8 +1,9 @@
 """One replica: the stages of the pipeline, connected, and the loops that run them.
 
 A job passes claim → dispatch → deliver → settle. Beside that run the listener and the loops scout, glance, beat,
-renew, reclaim, heal, route, retain, replay and sample. Stages do not import each other: each gets what it needs of
-another as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from one stage to the next.
+renew, supersede, reclaim, heal, expire, scan, route, retain, replay and sample. Stages do not import each other: each
+gets what it needs of another as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from
+one stage to the next.
 
 A reload changes the settings and `destinations` here, and the parts ask for them when they need them.
 """
@@ -19,10 +20,12 @@ from relay.config.sections import RetentionSection
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
+from relay.database.store.discards import Discards
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.database.store.marks import unfinished_since
 from relay.http.sender import Sender
+from relay.maintenance.discarding import Discarder
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.replay import Replayer
 from relay.maintenance.retention import Retainer
@@ -31,6 +34,7 @@ from relay.maintenance.sweep import Sweeper
 from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
+from relay.model.discard import Discarded
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.beat import Beat
@@ -44,6 +48,7 @@ from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.listen import Listener
 from relay.pipeline.settle import Settler
+from relay.pipeline.supersede import Superseder
 from relay.runtime.loop import Loop
 from relay.runtime.shutdown import stop
 from relay.telemetry.instruments import Connections, Sources
@@ -98,10 +103,13 @@ class Replica:
             settle=self._on_outcome,
             remaining_s=self._leases.remaining_s,
             wake=self._wake_destination,
+            look_ahead=self._look_ahead,
             payload_budget_bytes=settings.replica.payload_budget_bytes,
             connection_budget=sender.pool.size,
             rng=rng,
         )
+        discards = Discards(database, on_discarded=self._on_discarded)
+        self._superseder = Superseder(discards, on_seen=self._dispatcher.on_seen)
         self._claim_policy = ClaimPolicy(
             self.destinations,
             settings.replica,
@@ -130,6 +138,7 @@ class Replica:
             queues=lambda: self._dispatcher.queues,
             on_change=self._dispatcher.reconsider,
             on_routing_failure=lambda: self.wake("route"),
+            on_expiring=lambda: self.wake("expire"),
             idle=lambda: self._claim_policy.idle,
             clock=self.clock,
         )
@@ -144,6 +153,7 @@ class Replica:
             on_reclaimed=self._tally.reclaimed,
             rng=rng,
         )
+        discarder = Discarder(discards, self.destinations, self._retention, rng=rng)
         retainer = Retainer(self._store, self.destinations, self._retention, wake=self._wake_destination, rng=rng)
         #: Reads the gauges that need a query, and compares the schema.
         self.sampler = Sampler(
@@ -162,8 +172,11 @@ class Replica:
             "beat": beat.step,
             "settle": self._settler.step,
             "renew": self._leases.step,
+            "supersede": self._superseder.step,
             "reclaim": self._sweeper.reclaim,
             "heal": self._sweeper.repair_stranded,
+            "expire": discarder.expire,
+            "scan": discarder.scan,
             "route": Router(database, actor=locked_by).step,
             "retain": retainer.step,
             "replay": Replayer(database).step,
@@ -214,7 +227,7 @@ class Replica:
         self._store.keep_done = settings.retention.done_s > 0
         self.destinations.replace(destinations)
         # These loops ask for the configuration in each step, and their pauses may be long.
-        for name in ("beat", "reclaim", "heal", "retain", "sample"):
+        for name in ("beat", "reclaim", "heal", "scan", "retain", "sample"):
             self.wake(name)
 
     def sources(self) -> Sources:
@@ -272,6 +285,15 @@ class Replica:
         self._leases.add(jobs, since_s)
         self._dispatcher.accept(jobs)
 
+    def _look_ahead(self, job: Job, destination: Destination) -> None:
+        self._superseder.put(job, destination)
+        self.wake("supersede")
+
+    def _on_discarded(self, jobs: Sequence[Discarded]) -> None:
+        self._tally.discarded(jobs)
+        if self._traces is not None:
+            self._traces.discarded(jobs)
+
     def _on_outcome(self, settlement: Settlement) -> None:
         self._tally.ended(settlement)
         self._settler.put(settlement)
@@ -281,6 +303,7 @@ class Replica:
         self._tally.settle(batch, settled, since_s)
         if self._traces is not None:
             self._traces.settled(len(batch), since_s)
+        self._on_discarded(settled.discarded)
         self._leases.remove(settlement.job for settlement in batch)
         self._dispatch(settled.started, since_s)
         for name in set(settled.due):

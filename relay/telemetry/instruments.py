@@ -145,6 +145,14 @@ def _failed(sources: Sources) -> Values:
     ]
 
 
+def _discarded(sources: Sources) -> Values:
+    return [
+        ((destination, reason), number)
+        for destination, counts in sources.tally.of.items()
+        for reason, number in counts.discarded.items()
+    ]
+
+
 def _breaker(sources: Sources) -> Values:
     return [
         ((slots.destination, reason), float(slots.state == reason))
@@ -186,6 +194,14 @@ INSTRUMENTS = (
     _jobs("relay.jobs.reclaimed", "Jobs reclaimed from any replica after their lease expired.", lambda c: c.reclaimed),
     _jobs("relay.jobs.malformed", "Jobs with an invalid traceparent, which is ignored.", lambda c: c.malformed),
     _jobs("relay.jobs.fenced", "Outcomes refused because the replica had lost the lease.", lambda c: c.fenced),
+    Instrument(
+        kind="counter",
+        name="relay.jobs.discarded",
+        unit="{job}",
+        labels=_REASON,
+        meaning="Jobs that a rule discarded unsent: expired, superseded or filtered.",
+        values=_discarded,
+    ),
     Instrument(
         kind="counter",
         name="relay.attempts.failed",

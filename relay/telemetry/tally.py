@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import ErrorClass, Job, Settlement
+from relay.model.discard import DISCARD_REASONS, Discarded
 from relay.rules.request import valid_traceparent
 
 # outbox.traffic has the same buckets, and its statements their number.
@@ -63,6 +64,7 @@ class Counts:
     fenced: int = 0
     malformed: int = 0
     failed: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ErrorClass, 0))
+    discarded: dict[str, int] = field(default_factory=lambda: dict.fromkeys(DISCARD_REASONS, 0))
     attempt_s: Buckets = field(default_factory=lambda: Buckets(ATTEMPT_S))
     latency_s: Buckets = field(default_factory=lambda: Buckets(_LATENCY_S))
 
@@ -130,6 +132,13 @@ class Tally:
                 elif settlement.charged:
                     counts.retried += 1
         self.started(settled.started)
+
+    def discarded(self, jobs: Iterable[Discarded]) -> None:
+        """Counts jobs that a rule has discarded. An expired one may belong to a destination of other replicas."""
+        for job in jobs:
+            if job.destination not in self.of:
+                self.add([job.destination])
+            self.of[job.destination].discarded[job.discard_reason] += 1
 
     def reclaimed(self, jobs: Iterable[Reclaimed]) -> None:
         """Counts jobs that were reclaimed after their lease expired."""

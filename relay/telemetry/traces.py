@@ -1,4 +1,4 @@
-"""The spans of a replica: one for each attempt, claim and settle.
+"""The spans of a replica: one for each attempt, claim and settle, and for each job that a rule discards.
 
 Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads the sampler, limits and batch sizes from the
 standard OTEL_* variables. Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if
@@ -33,6 +33,7 @@ from opentelemetry.util.types import Attributes
 from relay import __version__
 from relay.model.delivery import Answer, Job, Result, Settlement
 from relay.model.destination import Destination
+from relay.model.discard import Discarded
 from relay.rules.request import valid_traceparent, valid_tracestate
 from relay.telemetry.providers import close, resource
 from relay.telemetry.variables import batch_size
@@ -56,13 +57,29 @@ class Traces:
 
     def attempt(self, job: Job, destination: Destination) -> "Attempt":
         """Begins the span of one attempt, below or linked to the producer's if the job has a valid trace context."""
+        return Attempt(self._start(job, f"deliver {destination.name}", SpanKind.CLIENT, _attributes(job, destination)))
+
+    def discarded(self, jobs: Sequence[Discarded]) -> None:
+        """Records jobs that a rule has just discarded, each where the span of its attempt would have been."""
+        for job in jobs:
+            attributes: Attributes = {
+                **_operation("settle", "discard"),
+                "messaging.destination.name": job.destination,
+                "messaging.message.id": str(job.id),
+                "outbox.topic": job.topic,
+                "outbox.outcome": "discarded",
+                "outbox.discard_reason": job.discard_reason,
+                **({} if job.superseded_by is None else {"outbox.superseded_by": str(job.superseded_by)}),
+            }
+            self._start(job, f"discard {job.destination}", SpanKind.INTERNAL, attributes).end()
+
+    def _start(self, job: Job | Discarded, name: str, kind: SpanKind, attributes: Attributes) -> Span:
         producer, parent, links = _producer(job), _ROOT, None
         if producer is not None and self._continued:
             parent = _below(producer)
         elif producer is not None:
             links = [Link(producer)]
-        name, attributes = f"deliver {destination.name}", _attributes(job, destination)
-        return Attempt(self._tracer.start_span(name, parent, SpanKind.CLIENT, attributes, links))
+        return self._tracer.start_span(name, parent, kind, attributes, links)
 
     def claimed(self, jobs: int, since_s: float) -> None:
         """Records a claim that was sent at `since_s` (monotonic) and has just returned `jobs` jobs."""
@@ -157,7 +174,7 @@ def _below(span: SpanContext) -> Context:
     return set_span_in_context(NonRecordingSpan(span), _ROOT)
 
 
-def _producer(job: Job) -> SpanContext | None:
+def _producer(job: Job | Discarded) -> SpanContext | None:
     """Returns the producer's trace context (W3C Trace Context, section 3.2) if it is valid."""
     if job.traceparent is None or not valid_traceparent(job.traceparent):
         return None

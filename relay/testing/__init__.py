@@ -12,7 +12,7 @@ import pytest
 
 from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
-from relay.testing.database import libpq_dsn, turn
+from relay.testing.database import Destinations, libpq_dsn, turn
 from relay.testing.fixture import Outbox as Outbox  # for the annotations of tests
 
 
@@ -23,13 +23,13 @@ def outbox_dsn() -> str:
 
 
 @pytest.fixture(scope="session")
-def outbox_destinations() -> dict[str, list[str]]:
-    """The topics of each destination. Replace it if the application names destinations itself."""
+def outbox_destinations() -> Destinations:
+    """The topics or the settings of each destination. Replace it to name destinations, or to give them rules."""
     return {"test": ["*"]}
 
 
 @pytest.fixture(scope="session")
-def _outbox(outbox_dsn: str, outbox_destinations: dict[str, list[str]]) -> Iterator[Outbox]:
+def _outbox(outbox_dsn: str, outbox_destinations: Destinations) -> Iterator[Outbox]:
     with (
         _explained(),
         Sandbox() as sandbox,

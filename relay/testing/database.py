@@ -17,17 +17,29 @@ _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
 #: The databases in which this process has its turn.
 _TURNS: set[str] = set()
 
-Topics = Mapping[str, Sequence[str]]
+#: By name: a destination's topics, or its settings, such as `topics` and `filter`.
+Destinations = Mapping[str, Sequence[str] | Mapping[str, Any]]
 
 
 class Job(NamedTuple):
-    """A job of the test, and why its last attempt failed."""
+    """A job of the test, why its last attempt failed, and the rule that has discarded it."""
 
     id: int
     topic: str
     status: str
     destination: str | None
     detail: str | None
+    entity_key: str | None
+    discard_reason: str | None
+    superseded_by: int | None
+
+
+def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
+    """Returns the settings of each destination, with its topics among them."""
+    return {
+        name: {"topics": [], **each} if isinstance(each, Mapping) else {"topics": list(each)}
+        for name, each in destinations.items()
+    }
 
 
 def libpq_dsn(dsn: str) -> str:
@@ -71,7 +83,7 @@ class Jobs:
     Its methods raise psycopg's LockNotAvailable if a table stays locked for a second.
     """
 
-    def __init__(self, dsn: str, destinations: Topics) -> None:
+    def __init__(self, dsn: str, destinations: Destinations) -> None:
         self._connection = _connect(dsn)
         self._destinations = destinations
         self._newest: dict[str, object] = {}
@@ -106,8 +118,8 @@ class Jobs:
         self._connection.close()
 
     def _register(self, *, reset: bool) -> None:
-        for name, topics in self._destinations.items():
-            self._run("register", name=name, topics=list(topics), reset=reset)
+        for name, settings in settings_of(self._destinations).items():
+            self._run("register", name=name, topics=list(settings["topics"]), reset=reset)
 
     def _run(self, statement: str, /, **values: object) -> list[Any]:
         with self._connection.transaction():

@@ -19,8 +19,9 @@ from relay.local.listen import Behaviour, Listener, refusal
 from relay.local.received import Received, number
 from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer
+from relay.rules.discard import described
 from relay.rules.signing import secret_bytes
-from relay.testing.database import Job, Jobs, Topics
+from relay.testing.database import Destinations, Job, Jobs
 from relay.testing.replica import Replica
 
 POLL_S = 0.02
@@ -51,7 +52,7 @@ class Outbox:
     The relay delivers only between `begin` and `end`, so that it takes no job of another test process.
     """
 
-    def __init__(self, dsn: str, sandbox: Sandbox, destinations: Topics) -> None:
+    def __init__(self, dsn: str, sandbox: Sandbox, destinations: Destinations) -> None:
         self.timeout_s = 10.0
         #: The signing secret, for a receiver under test.
         self.secret = "whsec_" + base64.b64encode(os.urandom(32)).decode()
@@ -62,6 +63,8 @@ class Outbox:
         self._arrived = threading.Condition()
         self._jobs: Jobs | None = None
         self._deliveries: list[Received] = []
+        # The ids that `discarded` has returned.
+        self._reported: set[int] = set()
         self._planned: deque[int] = deque()
         self._listener = Listener(0, Behaviour(), self._record)
         try:
@@ -81,6 +84,21 @@ class Outbox:
             others = ", ".join(str(each.topic) for each in self._deliveries) or "nothing"
             pytest.fail(f"no {topic} within {self.timeout_s:g} s; delivered: {others}; {self._state()}", pytrace=False)
 
+    def discarded(self, topic: str) -> Job:
+        """Waits for the next job with this topic that a rule has discarded, and returns it."""
+        found: list[Job] = []
+
+        def find() -> bool:
+            jobs = (job for job in self._current().read() if job.id not in self._reported)
+            found.extend(job for job in jobs if job.topic == topic and job.discard_reason)
+            return bool(found)
+
+        with self._arrived:
+            if not self._wait(find):
+                pytest.fail(f"no {topic} was discarded within {self.timeout_s:g} s; {self._state()}", pytrace=False)
+            self._reported.add(found[0].id)
+            return found[0]
+
     def fail_next(self, status: int = 500, *, times: int = 1) -> None:
         """Answers the next requests with this status."""
         self._planned.extend([status] * times)
@@ -92,7 +110,7 @@ class Outbox:
         )
 
     def nothing_waits(self) -> None:
-        """Waits until every job of this test is delivered."""
+        """Waits until every job of this test is delivered or discarded."""
         with self._arrived:
             if not self._wait(lambda: all(job.status in _FINISHED for job in self._current().read())):
                 pytest.fail(f"not everything is delivered after {self.timeout_s:g} s; {self._state()}", pytrace=False)
@@ -108,6 +126,7 @@ class Outbox:
                 _patiently(jobs.begin)
             self._planned.clear()
             self._deliveries.clear()
+            self._reported.clear()
             self._listener.forget()
             self._listener.behaviour = _Planned(self._keys, owns=self._owns, statuses=self._planned)
             self._jobs = jobs
@@ -170,13 +189,16 @@ class Outbox:
             return _LOCKED
         if not jobs:
             return "no job was committed: does the test, or its fixture, roll its transaction back, or delete the job?"
-        return "; ".join(_described(job) for job in jobs if job.status not in _FINISHED) or "no job waits"
+        unsent = (job for job in jobs if job.status not in _FINISHED or job.discard_reason)
+        return "; ".join(map(_described, unsent)) or "no job waits"
 
 
 def _described(job: Job) -> str:
     if job.destination is None:
         return f"job {job.id} ({job.topic}) is {job.status}: no topic in outbox_destinations matches"
     why = f": {job.detail}" if job.detail else ""
+    if job.discard_reason:
+        why = f" as {described(job.discard_reason, job.superseded_by)}"
     return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{why}"
 
 

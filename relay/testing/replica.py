@@ -9,7 +9,7 @@ from collections.abc import Callable
 from relay.errors import RelayError
 from relay.local.commands import environment, run_command
 from relay.local.sandbox import Sandbox, last_lines
-from relay.testing.database import Topics, forget_truncated, turn
+from relay.testing.database import Destinations, forget_truncated, settings_of, turn
 
 _TIMEOUT_S = 60.0
 _POLL_S = 0.005
@@ -24,13 +24,13 @@ _SECRET_VARIABLE = "OUTBOX_TEST_SECRET"  # noqa: S105 - a name
 class Replica:
     """Migrates the database and runs `relay run`, at first without destinations. Raises RelayError if that fails."""
 
-    def __init__(self, sandbox: Sandbox, dsn: str, secret: str, url: str, destinations: Topics) -> None:
+    def __init__(self, sandbox: Sandbox, dsn: str, secret: str, url: str, destinations: Destinations) -> None:
         self._sandbox = sandbox
         self._url = url
         self._environment = environment(sandbox, **{_DSN_VARIABLE: dsn, _SECRET_VARIABLE: secret})
         self._log = sandbox.path / "relay.log"
         self._read_bytes = 0
-        self._served: Topics = {}
+        self._served: Destinations = {}
         # `sync` refuses invalid destinations at once; a running replica would only log them.
         self._configure(destinations)
         self.migrate()
@@ -47,7 +47,7 @@ class Replica:
         """Creates the schema, or brings it up to date."""
         run_command(self._sandbox, self._environment, "migrate")
 
-    def serve(self, destinations: Topics) -> None:
+    def serve(self, destinations: Destinations) -> None:
         """Returns when the replica delivers to these destinations, and claims no job of any other."""
         if destinations != self._served:
             self._configure(destinations)
@@ -55,13 +55,13 @@ class Replica:
             self._wait_for("did not take its destinations", _is_applied)
             self._served = destinations
 
-    def _configure(self, destinations: Topics) -> None:
+    def _configure(self, destinations: Destinations) -> None:
         configuration = {
             "database": {"dsn": {"env": _DSN_VARIABLE}, "statement_timeout_s": _STATEMENT_TIMEOUT_S},
             "defaults": {"retry": {"base_s": 0.1, "cap_s": 1}},
             "destinations": {
-                name: {"url": f"{self._url}/{name}", "topics": list(topics), "secrets": [{"env": _SECRET_VARIABLE}]}
-                for name, topics in destinations.items()
+                name: {"url": f"{self._url}/{name}", "secrets": [{"env": _SECRET_VARIABLE}], **settings}
+                for name, settings in settings_of(destinations).items()
             },
         }
         # The replica also reads the file on its own, and must not find half of it.

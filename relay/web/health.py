@@ -14,7 +14,7 @@ from starlette.routing import Route
 from relay.database.schema.migration import Comparison
 
 # These loops need no statement to succeed, so their progress does not show that the database answers.
-_WITHOUT_DATABASE = {"reload", "glance"}
+_WITHOUT_DATABASE = {"reload", "glance", "supersede", "scan"}
 
 _FAULTS: Mapping[str, str] = {
     "database_away": "the database is unreachable",

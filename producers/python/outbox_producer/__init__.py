@@ -21,41 +21,29 @@ if TYPE_CHECKING:
     from sqlalchemy import TextClause
 
 # The parameters are one array for each field of Job, in order, so the statement is the same for any number of jobs.
-_INSERT = """
+# It names `expires_at` only if a job has one, so that it also works before the migration that adds this column.
+_INSERT: LiteralString = """
 INSERT INTO outbox.job (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
-                        run_at, priority, max_attempts, traceparent, tracestate)
+                        run_at, priority, max_attempts, traceparent, tracestate{expires_at})
 SELECT j.topic, j.payload::json, j.entity_key, j.destination, j.body, j.content_type, j.headers::jsonb,
-       j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate
-  FROM unnest("""
-_ORDERED = """)
+       j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate{expires_at}
+  FROM unnest({arrays})
   WITH ORDINALITY AS j (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
-                        run_at, priority, max_attempts, traceparent, tracestate, place)
+                        run_at, priority, max_attempts, traceparent, tracestate{expires_at}, place)
  ORDER BY j.place
 RETURNING id"""
 
-_PSYCOPG: LiteralString = (
-    _INSERT
-    + """
+_PSYCOPG: LiteralString = """
        %s::text[], %s::text[], %s::text[], %s::text[], %s::bytea[], %s::text[], %s::text[], %s::text[],
        %s::timestamptz[], %s::smallint[], %s::integer[], %s::text[], %s::text[]"""
-    + _ORDERED
-)
-_ASYNCPG: LiteralString = (
-    _INSERT
-    + """
+_ASYNCPG: LiteralString = """
        $1::text[], $2::text[], $3::text[], $4::text[], $5::bytea[], $6::text[], $7::text[], $8::text[],
        $9::timestamptz[], $10::smallint[], $11::integer[], $12::text[], $13::text[]"""
-    + _ORDERED
-)
-_SQLALCHEMY: LiteralString = (
-    _INSERT
-    + """
+_SQLALCHEMY: LiteralString = """
        CAST(:topic AS text[]), CAST(:payload AS text[]), CAST(:entity_key AS text[]), CAST(:destination AS text[]),
        CAST(:body AS bytea[]), CAST(:content_type AS text[]), CAST(:headers AS text[]),
        CAST(:idempotency_key AS text[]), CAST(:run_at AS timestamptz[]), CAST(:priority AS smallint[]),
        CAST(:max_attempts AS integer[]), CAST(:traceparent AS text[]), CAST(:tracestate AS text[])"""
-    + _ORDERED
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +67,7 @@ class Job:
     max_attempts: int | None = None
     traceparent: str | None = None
     tracestate: str | None = None
+    expires_at: datetime | None = None
 
     def __post_init__(self) -> None:
         """Raises TypeError or ValueError for values that a driver would misread or refuse with a less clear error."""
@@ -90,8 +79,9 @@ class Job:
             raise ValueError(f"{self.topic!r} has neither payload nor body; pass one")
         if self.payload is not None and self.body is not None:
             raise ValueError(f"{self.topic!r} has both payload and body; pass one")
-        if self.run_at is not None and self.run_at.utcoffset() is None:
-            raise ValueError(f"run_at of {self.topic!r} has no time zone: {self.run_at}; pass datetime(…, tzinfo=…)")
+        for name, at in (("run_at", self.run_at), ("expires_at", self.expires_at)):
+            if at is not None and at.utcoffset() is None:
+                raise ValueError(f"{name} of {self.topic!r} has no time zone: {at}; pass datetime(…, tzinfo=…)")
 
 
 def psycopg(*jobs: Job) -> tuple[LiteralString, list[list[object]]]:
@@ -100,26 +90,38 @@ def psycopg(*jobs: Job) -> tuple[LiteralString, list[list[object]]]:
     The statement returns one row for each job, in order: the id of its first row in `outbox.job`, which has one for
     each subscriber.
     """
-    return _PSYCOPG, _columns(jobs)
+    return _statement(jobs, _PSYCOPG, "%s::timestamptz[]"), _columns(jobs)
 
 
 def asyncpg(*jobs: Job) -> tuple[object, ...]:
     """Returns the arguments for asyncpg's `fetch`; the rows are those of `psycopg`."""
-    return _ASYNCPG, *_columns(jobs)
+    return _statement(jobs, _ASYNCPG, "$14::timestamptz[]"), *_columns(jobs)
 
 
 def sqlalchemy(*jobs: Job) -> "tuple[TextClause, dict[str, list[object]]]":
     """Returns the arguments for `execute` of SQLAlchemy, sync or async; the rows are those of `psycopg`."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    return text(_SQLALCHEMY), dict(zip(Job.__slots__, _columns(jobs), strict=True))
+    statement = _statement(jobs, _SQLALCHEMY, "CAST(:expires_at AS timestamptz[])")
+    return text(statement), dict(zip(Job.__slots__, _columns(jobs), strict=False))
+
+
+def _statement(jobs: tuple[Job, ...], arrays: LiteralString, expiry_array: LiteralString) -> LiteralString:
+    if _any_expires(jobs):
+        return _INSERT.format(arrays=f"{arrays}, {expiry_array}", expires_at=", expires_at")
+    return _INSERT.format(arrays=arrays, expires_at="")
+
+
+def _any_expires(jobs: tuple[Job, ...]) -> bool:
+    return any(job.expires_at is not None for job in jobs)
 
 
 def _columns(jobs: tuple[Job, ...]) -> list[list[object]]:
     if not jobs:
         raise ValueError("no job to insert: pass at least one")
     rows = [_row(each) for each in _traced(jobs)]
-    return [list(column) for column in zip(*rows, strict=True)]
+    *columns, expiries = (list(column) for column in zip(*rows, strict=True))
+    return [*columns, expiries] if _any_expires(jobs) else columns
 
 
 def _row(job: Job) -> list[object]:

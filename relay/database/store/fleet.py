@@ -25,6 +25,7 @@ class _BeatRow(NamedTuple):
     resumed: Mapping[str, float] | None
     idle: int | None
     routing_failed: bool
+    expiring: bool
 
 
 class Fleet:
@@ -39,6 +40,8 @@ class Fleet:
         self.resumed: Mapping[str, float] = {}
         #: Whether jobs waited for a replica to route them, as of the last beat.
         self.routing_failed = False
+        #: Whether jobs with an `expires_at` were to be checked, as of the last beat.
+        self.expiring = False
         # Deliveries that could not be recorded, since another session had their destination locked.
         self._missed: list[tuple[Destination, str | None]] = []
         self._fingerprints = Fingerprints()
@@ -73,6 +76,7 @@ class Fleet:
         self._to_compare = own.to_compare if own else ()
         self.resumed = (own.resumed or {}) if own else {}
         self.routing_failed = own is not None and own.routing_failed
+        self.expiring = own is not None and own.expiring
         self._alone = len(found) < 2
         return [Peer(row.name, row.knows, row.rate_totals, row.held or {}) for row in found]
 

@@ -112,14 +112,20 @@ class Store:
 
         A `patient` settle waits 500 ms for a row that another session has locked, any other 20 ms. After that it raises
         one of CONFLICTS and writes nothing. A `patient` settle also does so if an event cannot be written.
+
+        Either all or none of the jobs are `discarded`: one statement writes them, so that it locks in the order of ids.
         """
         batch = sorted(settlements, key=lambda s: s.job.id)
-        written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
-        outcomes = {**written, **rows.failure_parameters(batch), "replica": self._replica}
         touched, locked_by = rows.lanes_of(batch), self._next_lease()
         lease = {"locked_by": locked_by, "lease_s": self._lease_s}
         lanes_touched = {**rows.lane_parameters(touched, settled=True), **lease}
         advance = [("settle_lanes", lanes_touched)] if touched else []
+        if any(s.discard for s in batch):
+            sent_s, discards = time.monotonic(), rows.discarded_parameters(batch, patient=patient)
+            ours, *found = await self._database.transact(("settle_discarded", discards), *advance)
+            return rows.with_discarded(rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s), ours)
+        written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
+        outcomes = {**written, **rows.failure_parameters(batch), "replica": self._replica}
         gone = {s.job.destination: s.failure.detail for s in batch if s.pauses and s.failure}
         pauses = [("pause", {"name": name, "why": why, "actor": self._replica}) for name, why in sorted(gone.items())]
         dead = [s.job.id for s in batch if s.status == "dead"]

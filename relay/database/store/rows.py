@@ -11,6 +11,7 @@ from relay.database.statements import Parameters
 from relay.model.claim import Claimed, Cursor, FirstDue, Range, Scanned, Settled
 from relay.model.delivery import Failure, Job, Settlement, Token
 from relay.model.destination import Destination
+from relay.model.discard import Discard, Discarded
 
 
 class DeadJob(NamedTuple):
@@ -86,6 +87,8 @@ def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
         chained,
         locked_by,
         sent_s - row.waited_s,
+        math.inf if row.expires_in_s is None else sent_s + row.expires_in_s,
+        row.revived,
     )
 
 
@@ -103,12 +106,38 @@ def outcome_parameters(batch: Sequence[Settlement], *, keep_done: bool = True, p
     return {
         **token_parameters([s.job.token for s in batch]),
         "keep_done": keep_done,
-        "lock_timeout": "500ms" if patient else "20ms",
+        "lock_timeout": _lock_timeout(patient=patient),
         "statuses": [s.status for s in batch],
         "delays_s": [s.run_at_offset_s for s in batch],
         "charged": [s.charged for s in batch],
         "holds_lane": [s.status == "pending" or s.holds_lane for s in batch],
         "answers": [s.answer and str(s.answer) for s in batch],
+    }
+
+
+def _lock_timeout(*, patient: bool) -> str:
+    return "500ms" if patient else "20ms"
+
+
+def discard_parameters(discards: Sequence[Discard]) -> Parameters:
+    """Returns what discard_waiting.sql writes."""
+    return {
+        "ids": [each.id for each in discards],
+        "reasons": [each.reason for each in discards],
+        "superseded_by": [each.superseded_by for each in discards],
+    }
+
+
+def discarded_parameters(batch: Sequence[Settlement], *, patient: bool = True) -> Parameters:
+    """Returns what settle_discarded.sql writes, and how long it may wait for a row lock."""
+    discards = [s.discard for s in batch if s.discard is not None]
+    if len(discards) < len(batch):
+        raise ValueError("a settle cannot write discards together with other outcomes")
+    return {
+        **discard_parameters(discards),
+        **token_parameters([s.job.token for s in batch]),
+        "max_ages_s": [each.max_age_s for each in discards],
+        "lock_timeout": _lock_timeout(patient=patient),
     }
 
 
@@ -162,6 +191,13 @@ def settled(
         else:
             due.append(row.destination)
     return Settled(frozenset(batch[row.ordinal - 1].job.token for row in rows), started, due)
+
+
+def with_discarded(written: Settled, rows: Sequence[Row]) -> Settled:
+    """Adds the rows of settle_discarded.sql to their result. Those without a reason were released, and are due."""
+    discarded = [row.into(Discarded) for row in rows if row.discard_reason is not None]
+    released = [row.destination for row in rows if row.discard_reason is None]
+    return Settled(written.tokens, written.started, [*written.due, *released], discarded)
 
 
 def policy_parameters(destinations: Sequence[Destination]) -> Parameters:

@@ -9,7 +9,8 @@ SELECT j.id, j.topic, j.status, j.destination,
           FROM outbox.attempt a
          WHERE a.job_id = j.id AND a.failed_at >= j.created_at
          ORDER BY a.claim DESC
-         LIMIT 1)
+         LIMIT 1),
+       j.entity_key, j.discard_reason, j.superseded_by
   FROM outbox.job j
  WHERE j.id > %(newest_id)s OR j.created_at > %(newest_at)s
  ORDER BY j.id

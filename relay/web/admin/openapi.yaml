@@ -85,7 +85,7 @@ paths:
   /v1/dead/redrive:
     post:
       operationId: redrive
-      summary: Redrive dead letters
+      summary: Redrive dead letters, or by `ids` jobs that a rule has discarded
       description: &selection >-
         Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while
         `matched` is 1,000.
@@ -146,6 +146,10 @@ paths:
             A JSON path of PostgreSQL whose first result in the payload is neither false nor null, such as
             `$.customer.id == 42`. Needs `since`. One request examines at most 1,000 payloads.
           schema: {type: string}
+        - name: discard_reason
+          in: query
+          description: Only jobs that this rule has discarded.
+          schema: {enum: [expired, superseded, filtered]}
         - {name: sort, in: query, description: By id instead., schema: {enum: [newest, oldest]}}
         - *limit
         - {name: cursor, in: query, description: '`cursor` of the previous page.', schema: {type: string}}

@@ -7,6 +7,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from relay.model.discard import DISCARD_REASONS
 from relay.operator.listing import STATUSES
 from relay.operator.status import Forecast
 from relay.operator.tail import WIDTH
@@ -114,6 +115,7 @@ class OutboxPages(Pages):
             page=page,
             following=following,
             statuses=STATUSES,
+            discard_reasons=DISCARD_REASONS,
             query=urlencode(filters),
         )
 

@@ -4,13 +4,14 @@ from collections.abc import Collection, Mapping, Sequence
 
 from starlette.exceptions import HTTPException
 
+from relay.model.discard import DISCARD_REASONS
 from relay.operator.dead_letters import Position
 from relay.operator.listing import parse_cursor
 from relay.operator.selection import IndexPosition, Selection
 from relay.rules.times import parse_duration, parse_time
 
 FILTERS = ("destination", "topic", "entity", "since", "until", "error")
-JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort")
+JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason")
 _LARGEST = 2**63 - 1
 
 
@@ -58,6 +59,7 @@ def selection(filters: Mapping[str, str]) -> Selection:
         since=since,
         until=until,
         error=filters.get("error"),
+        discard_reason=chosen(filters, "discard_reason", DISCARD_REASONS),
     )
 
 

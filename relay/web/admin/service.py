@@ -199,7 +199,7 @@ class AdminService:
         )
         if verb == "erase" and not (chosen.ids and (why or dry_run)):
             raise HTTPException(400, "an erasure needs ids and a reason")
-        jobs = CHANGES[verb].kind(self._database, actor=actor)
+        jobs = CHANGES[verb].kind(self._database, actor=actor, max_ages_s=self._max_ages_s())
         return await CHANGES[verb].method(jobs, chosen, why=why, dry_run=dry_run, **options)
 
     async def route(self, topic: str | None, *, actor: str, dry_run: bool = False, why: str | None = None) -> Routed:
@@ -210,7 +210,7 @@ class AdminService:
 
     def replays(self, actor: str = "") -> Replays:
         """Returns the replays; the audit log names `actor` for changes."""
-        return Replays(self._database, actor=actor, configured=self._destinations)
+        return Replays(self._database, actor=actor, configured=self._destinations, max_ages_s=self._max_ages_s())
 
     async def cancel(self, job_id: int, *, actor: str, why: str | None, dry_run: bool = False) -> Cancelled:
         """Cancels a pending, blocked, dead or unrouted job. Raises RelayError if it cannot be cancelled."""
@@ -240,7 +240,10 @@ class AdminService:
         return self._viewer_payloads or role == "admin"
 
     def _dead_letters(self, actor: str = "") -> DeadLetters:
-        return DeadLetters(self._database, actor=actor)
+        return DeadLetters(self._database, actor=actor, max_ages_s=self._max_ages_s())
+
+    def _max_ages_s(self) -> dict[str, float]:
+        return {name: each.max_age_s for name, each in self._destinations.items() if each.max_age_s is not None}
 
     def _jobs(self, actor: str = "") -> Jobs:
         return Jobs(self._database, actor=actor)

@@ -86,4 +86,6 @@ def report_text(report: Any) -> str:
     text = f"{counted(report.changed, 'job')} {were} {report.done}"
     if report.destinations:
         text += f" ({by_name(report.destinations)})"
-    return text + (f", {report.marked} of them with Relay-Redrive: true" if report.marked else "")
+    if report.marked:
+        text += f", {report.marked} of them with Relay-Redrive: true"
+    return text + (f", {report.past_expiry} of them past their expiry" if report.past_expiry else "")

@@ -28,4 +28,5 @@ async def test_the_result_of_a_backfill_in_json(relay: Relay, insert: Insert) ->
     await relay("sync")
     result = await relay("backfill", "search", "--from", "billing", "--since", "2020-01-02", "--json")
     time_range = {"since": "2020-01-02T00:00:00+00:00", "until": None}
-    assert result.json == {"destination": "search", "copied": 1, "late": 0, "paused_why": None, "range": time_range}
+    counts = {"copied": 1, "late": 0, "lacking": 0}
+    assert result.json == {"destination": "search", **counts, "paused_why": None, "range": time_range}

@@ -14,11 +14,11 @@ from tests.integration.database.test_plans import named_indexes
 from tests.support.postgres import Postgres
 
 NOTHING: Parameters = dict.fromkeys(
-    ("destination", "topic", "entity_key", "since", "until", "error", "idempotency_key")
+    ("destination", "topic", "entity_key", "since", "until", "error", "idempotency_key", "discard_reason")
 )
 LANES = [f"order-{n}" for n in range(100)]
 CASES: dict[str, Parameters] = {
-    "by_id": {"ids": [*range(1, 101)]},
+    "by_id": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
     "behind": {"ids": [*range(1, 101)], "cap": 1000},
     "lock_lanes": {"destinations": ["billing"] * 100, "entity_keys": LANES},
     "discard": {

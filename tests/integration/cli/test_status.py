@@ -52,12 +52,12 @@ async def test_as_json(relay: Relay, replica: str) -> None:
     assert by_name["billing"] == {
         "registered": True, "retired": False, "paused_why": None, "due": 3, "later": 2, "running": 1, "blocked": 3,
         "blocked_more": False, "dead": 2, "standing_lanes": 1, "done_per_s": 0.0, "condition": NORMAL,
-        "last_5_min": None, "last_hour": None, "disagreement": None,
+        "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
     }  # fmt: skip
     assert by_name["search"] == {
         "registered": True, "retired": False, "paused_why": "reindexing", "due": 1, "later": 0, "running": 0,
         "blocked": 0, "blocked_more": False, "dead": 0, "standing_lanes": 0, "done_per_s": 0.5, "condition": NORMAL,
-        "last_5_min": None, "last_hour": None, "disagreement": None,
+        "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
     }  # fmt: skip
     assert (by_name["attic"]["registered"], by_name["attic"]["retired"]) == (True, True)
     nobody = by_name["nobody"]

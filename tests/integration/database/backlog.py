@@ -9,14 +9,14 @@ SET synchronous_commit = off;
 SET maintenance_work_mem = '256MB';
 
 INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, claims, status, holds_lane,
-                        run_at, locked_by, locked_until, finished_at)
+                        run_at, locked_by, locked_until, finished_at, attempts)
 SELECT r.destination, 't', r.entity_key, 'k', '{{}}', 1, r.status,
        r.status <> 'done' AND r.destination <> 'skipped',
        now() + r.due,
        CASE r.status WHEN 'running' THEN CASE r.destination WHEN 'expired' THEN 'gone' ELSE 'first' END END,
        CASE r.status WHEN 'running'
             THEN now() + CASE r.destination WHEN 'expired' THEN -1 ELSE 1 END * interval '1 d' END,
-       CASE WHEN r.status IN ('done', 'dead') THEN now() + r.due END
+       CASE WHEN r.status IN ('done', 'dead') THEN now() + r.due END, (r.status = 'running')::integer
   FROM (
 -- Due, without an entity key.
 SELECT 'plain' AS destination, NULL AS entity_key, 'pending' AS status, n * interval '-1 ms' - interval '1 h' AS due
@@ -54,6 +54,7 @@ SELECT destination, 'e' || n, 'dead', interval '0'
        ) r;
 INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_class, detail, duration_s)
 SELECT n, 1, 1, now() - interval '2 d', 'first', 'status', 'answered 503', 0.1 FROM generate_series(1, {many}) n;
+INSERT INTO outbox.expiry (check_at, job_id) SELECT now() - interval '1 h', n FROM generate_series(1, {many}) n;
 -- Operations on jobs, few of them for one destination.
 INSERT INTO outbox.operation (actor, verb, job_id, destination)
 SELECT 'ada', 'redrive', n, CASE n % 1000 WHEN 1 THEN 'dead' ELSE 'plain' END FROM generate_series(1, {many}) n;

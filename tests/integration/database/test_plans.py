@@ -15,6 +15,7 @@ from relay.database.statements import Parameters
 from relay.database.store import rows
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
+from relay.model.discard import Discard
 from tests.integration.database.backlog import fill, fill_unseen, freeze
 from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
@@ -26,12 +27,14 @@ DESTINATIONS = ("plain", "lanes", "backoff", "hot", "flight", "expired", "dead")
 SCAN: Parameters = {
     "replay_id": None, "destination": "plain", "topic": None, "entity_key": None, "refused": [], "left": None,
     "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "width": 64,
+    "max_age_s": None,
 }  # fmt: skip
 MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
 LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None}
 EARLIER: Parameters = {
     "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
 }  # fmt: skip
+RULES: Parameters = {"destination": "plain", "max_age_s": 60.0, "width": 64}
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
@@ -131,6 +134,27 @@ def discard_one(planner: Planner) -> Parameters:
     return {"ids": [one_blocked(planner)["id"]], "destinations": ["hot"], **cancel}
 
 
+def superseded(planner: Planner) -> list[Settlement]:
+    """Returns the discards of 64 running jobs, each in favour of the blocked job behind it."""
+    return [
+        Settlement(job, "discarded", discard=Discard(job.id, "flight", job.entity_key, "superseded", job.id + 64))
+        for job in in_flight(planner, "flight")
+    ]
+
+
+def behind_superseded(planner: Planner) -> Parameters:
+    """Returns the parameters for discarding the blocked jobs behind those."""
+    return rows.discard_parameters(
+        [Discard(s.job.id + 64, "flight", None, "superseded", 1) for s in superseded(planner)]
+    )
+
+
+def look_ahead(planner: Planner) -> Parameters:
+    """Returns the parameters for a look at the last jobs of one hot lane."""
+    last = one_blocked(planner)["id"]
+    return {"destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_ids": [last - 100], "width": 64}
+
+
 def given(name: str, parameters: Parameters, *, extra: int = 60) -> Case:
     """Returns a statement whose parameters do not depend on the table."""
     return Case(name, lambda _: parameters, extra)
@@ -212,6 +236,18 @@ CASES = {
     "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
     "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
     "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
+    "settle_discarded": Case("settle_discarded", lambda p: rows.discarded_parameters(superseded(p)), WRITES),
+    "discard_waiting": Case("discard_waiting", behind_superseded, WRITES),
+    "look_ahead": Case("look_ahead", look_ahead),
+    "scan_lanes": given(
+        "scan_lanes", {**RULES, "destination": "lanes", "from_entity_key": "e19", "from_id": 0, "latest_only": ["t"]}
+    ),
+    "scan_unordered": given(
+        "scan_unordered",
+        {**RULES, "after_priority": 1, "after_retry": False, "after_run_at": "-infinity", "after_id": 0},
+    ),
+    "check_expiry": given("check_expiry", {"width": 64}, extra=WRITES),
+    "payloads": Case("payloads", lambda planner: {**one_of_each(planner), "max_bytes": 1 << 20}),
     "sample": given("sample", {}),
     "sampled lanes": given("lanes", {**LANES, "show": None, "cap": 2, "retired": False}, extra=100),
     "era": given("era", {}),
@@ -287,7 +323,7 @@ def test_a_statement_scans_no_whole_table_and_uses_only_the_indexes_in_its_heade
     case = CASES[name]
     with large.knowing(statistics):
         plan = large.explain(case.statement, parameters_of(case, large), mode)
-    assert not scanned(plan) & {"job", "attempt", "operation"}
+    assert not scanned(plan) & {"job", "attempt", "operation", "expiry"}
     used = {index for index in indexes(plan) if index.startswith(("job_", "attempt_", "operation_"))}
     assert used <= named_indexes(case.statement)
 

@@ -40,6 +40,7 @@ class Replica:
             queues=lambda: self.queues,
             on_change=self.changed.append,
             on_routing_failure=lambda: None,
+            on_expiring=lambda: None,
             idle=lambda: False,
             clock=Clock(),
         )

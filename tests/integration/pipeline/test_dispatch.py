@@ -33,6 +33,7 @@ class Harness:
     most_running: int = 0
     settled: list[Settlement] = field(default_factory=list)
     woken: list[str] = field(default_factory=list)
+    looked_at: list[Job] = field(default_factory=list)
 
     async def deliver(self, each: Job, _destination: Destination) -> AttemptResult:
         """Makes one attempt."""
@@ -54,6 +55,7 @@ class Harness:
             settle=self.settled.append,
             remaining_s=lambda _job: self.remaining_s,
             wake=self.woken.append,
+            look_ahead=lambda each, _destination: self.looked_at.append(each),
             payload_budget_bytes=1 << 30,
             connection_budget=self.connection_budget,
             rng=random.Random(1),

@@ -20,6 +20,9 @@ CHOSEN = {
     "created_at": "2002-02-02",
     "scheduled_at": "2222-02-02",
     "reported_at": "2222-02-02",
+    "discard_reason": "filtered",
+    "superseded_by": "1",
+    "revived": "true",
 }
 WITH_ID = "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE VALUES (%s, 'x', '{}')"
 

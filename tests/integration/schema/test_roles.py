@@ -13,7 +13,7 @@ from tests.integration.schema.rows import Connection, column, insert, value
 
 WRITABLE = {
     "topic", "destination", "entity_key", "payload", "body", "content_type", "headers", "idempotency_key", "run_at",
-    "priority", "max_attempts", "traceparent", "tracestate",
+    "priority", "max_attempts", "traceparent", "tracestate", "expires_at",
 }  # fmt: skip
 
 EVERYBODY_REFUSED = [

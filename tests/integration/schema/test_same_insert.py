@@ -27,6 +27,7 @@ _DRAW = random.Random(34)
 CASES = [generate(_DRAW) for _ in range(300)]
 # Chance seldom draws these: each rule broken alone, and together with those that rank next; and conflicts.
 CASES += [Case([row]) for row in breaking_rules()]
+CASES += [Case([{"topic": "order.paid", "payload": "{}", "entity_key": "x" * 513}])]
 _TWICE = [{"id": 1000, "topic": "order.paid", "payload": "{}"}] * 2
 CASES += [Case(_TWICE, role=OWNER, ending=ending, idle="1") for ending in ("", "ON CONFLICT DO NOTHING")]
 RESERVED = ("23514", "job_topic_does_not_begin_with_relay", None)

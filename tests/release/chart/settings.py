@@ -9,6 +9,7 @@ from typing import Any
 
 from relay.config.settings import Settings
 from relay.rules.durations import DURATION
+from relay.rules.filter_syntax import OPERATORS
 from tests.release.chart.helm import CHART
 
 Schema = dict[str, Any]
@@ -34,6 +35,7 @@ _KINDS: Mapping[str, Schema] = {
         "anyOf": [{"type": "string", "pattern": "^[Hh][Tt][Tt][Pp][Ss]?://"}, {"$ref": "#/definitions/reference"}]
     },
     "topic, `prefix.*` or `*`": _TEXT,
+    "filter": {"anyOf": [{"$ref": "#/definitions/filter"}, {"type": "null"}]},
     "any, public, list of networks": {
         "anyOf": [{"enum": ["any", "public"]}, {"type": "array", "minItems": 1, "items": _TEXT}]
     },
@@ -53,9 +55,33 @@ def definitions() -> Schema:
     return {
         "mounted": mounted,
         "reference": _one_of(env=_TEXT, file=_TEXT, secretKeyRef=_KEY_OF, configMapKeyRef=_KEY_OF),
+        "filter": _filter(),
         "destination": _level(levels["DestinationSettings"], levels, ("destinations", "*")),
         "config": {key: each for key, each in _level(tree, levels, ()).items() if key != "description"},
     }
+
+
+def _filter() -> Schema:
+    """The form of a filter. Its limits and the syntax of its paths are left to `relay check`."""
+    part = {"$ref": "#/definitions/filter"}
+    parts = {"type": "array", "minItems": 1, "items": part}
+    value = {"type": ["string", "number", "boolean", "null"]}
+    operators = {
+        "eq": value,
+        "in": {"type": "array", "minItems": 1, "items": value},
+        **{name: {"type": ["string", "number"]} for name in ("lt", "lte", "gt", "gte")},
+        "prefix": _TEXT,
+        "exists": {"type": "boolean"},
+    }
+    assert tuple(operators) == OPERATORS
+    test = {
+        "type": "object",
+        "additionalProperties": False,
+        "required": ["path"],
+        "minProperties": 2,
+        "properties": {"path": {"type": "string", "pattern": "^[$]"}, **operators},
+    }
+    return {"anyOf": [_one_of(**{"all": parts, "any": parts, "not": part}), test]}
 
 
 def _one_of(**properties: Schema) -> Schema:

@@ -9,7 +9,7 @@ from relay.config import load
 from relay.errors import ConfigError
 from tests.release.chart.configuration import MOUNT, settings_of
 from tests.release.chart.helm import Engine, Helm4, RefusedError
-from tests.release.chart.matrix import MATRIX
+from tests.release.chart.matrix import BILLING, DATABASE, MATRIX
 from tests.release.chart.pod import specs
 
 # What the Secrets hold; every other key is a text of no meaning.
@@ -40,6 +40,16 @@ def test_probes_ports_and_patience_are_those_of_the_settings(row: str, tmp_path:
     assert {container[probe]["httpGet"]["port"] for probe in container if probe.endswith("Probe")} == {"web"}
     assert settings.web.host in {"0.0.0.0", "::"}
     assert pod["terminationGracePeriodSeconds"] == settings.replica.termination_grace_s
+
+
+def test_the_rules_of_a_destination_arrive(tmp_path: Path) -> None:
+    tests = [{"path": "$.total", "gte": 1_000_000}, {"not": {"path": "$.kind", "in": ["test", False, None]}}]
+    rules = {"max_age_s": "1h", "latest_only": ["price.*"], "filter": {"all": tests}}
+    rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | rules}})
+    owner = next(name for name in specs(rendered) if name.startswith("Deployment"))
+    [billing] = settings_of(rendered, owner, tmp_path, CONTENT).resolved_destinations()
+    assert (billing.max_age_s, billing.latest_only) == (3_600, ("price.*",))
+    assert json.loads(billing.filter.text) == rules["filter"]
 
 
 def test_every_value_of_the_configuration_arrives(tmp_path: Path) -> None:

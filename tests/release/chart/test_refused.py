@@ -24,6 +24,7 @@ WRONG: dict[str, Values] = {
     "destinations.billing": {"destinations": {"billing": {"topics": ["*"]}}},
     "destinations.billing.secrets.0": {"destinations": {"billing": BILLING | {"secrets": ["whsec_abc"]}}},
     "destinations.billing.on_dead": {"destinations": {"billing": BILLING | {"on_dead": "stop"}}},
+    "destinations.billing.filter": {"destinations": {"billing": BILLING | {"filter": {"path": "$.a", "above": 1}}}},
     "destinations.Billing": {"destinations": {"Billing": BILLING}},
     "config.replica.drain": {"config": {"replica": {"drain": 10}}},
     "config.replica.termination_grace_s": {"config": {"replica": {"termination_grace_s": 10}}},

@@ -4,9 +4,10 @@ The oracle is content when every committed job is final or stands visibly behind
 producers lock their entity was delivered in strict order, no two jobs of a lane ran at any sampled instant, no claim
 overtook a job it could see, no request began while a live replica had one for another job of the lane open, nothing
 had to be healed, and nothing arrived twice but what was in flight when something was killed. Every change that an event
-of the relay reports has its event, and no event lacks its change. Every third fault kills all of PostgreSQL at once,
-with claims that are not on its disk; in a minute it must have forgotten some, or the run shows nothing of that. Exit
-code 1 and the reasons, if not.
+of the relay reports has its event, and no event lacks its change. One destination has expiry, latest only and a filter:
+each must have discarded jobs, only such to which it applied, and never an entity's last state. Every third fault kills
+all of PostgreSQL at once, with claims that are not on its disk; in a minute it must have forgotten some, or the run
+shows nothing of that. Exit code 1 and the reasons, if not.
 """
 
 import argparse
@@ -21,11 +22,11 @@ from psycopg import AsyncConnection
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.chaos import oracle
+from tests.stress.chaos import oracle, rules
 from tests.stress.chaos.drain import drained
 from tests.stress.chaos.faults import Faults
 from tests.stress.chaos.fleet import Fleet
-from tests.stress.chaos.producers import LOCKED, LOOSE, Producer
+from tests.stress.chaos.producers import LOCKED, LOOSE, Producer, RuledProducer
 from tests.stress.chaos.receiver import Receiver
 from tests.stress.chaos.sampler import Sampler
 from tests.support.postgres import Postgres
@@ -61,12 +62,15 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
         destinations={"events": {
             "url": f"http://127.0.0.1:{receiver.port}/events", "topics": ["relay.*"], "on_dead": "skip",
             "secrets": [{"env": "CHAOS_SECRET"}],
+        }, rules.NAME: {
+            "url": f"http://127.0.0.1:{receiver.port}/{rules.NAME}", "topics": ["state", "note"],
+            "secrets": [{"env": "CHAOS_SECRET"}], "max_age_s": rules.MAX_AGE_S, **rules.SETTINGS,
         }},
     )  # fmt: skip
     await fleet.sync()
     for name in REPLICAS:
         await fleet.start(name)
-    producers = [Producer(dsn, f"{seed}-{n}") for n in range(4)]
+    producers = [*(Producer(dsn, f"{seed}-{n}") for n in range(4)), RuledProducer(dsn, f"{seed}-rules")]
     faults = Faults(postgres, dsn, fleet, receiver, f"{seed}-faults", freeze_s=LEASE_S + RECLAIM_S)
     sampler = Sampler(dsn)
     async with asyncio.TaskGroup() as group:
@@ -98,6 +102,7 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         await oracle.judge(connection, receiver.arrivals, verdict, fleet)
         await oracle.judge_events(connection, verdict)
+        await oracle.judge_rules(connection, receiver.arrivals, verdict)
     await runner.cleanup()
     committed, rolled_back = sum(p.committed for p in producers), sum(p.rolled_back for p in producers)
     print(f"faults: {' '.join(faults.done)}")

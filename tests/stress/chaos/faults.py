@@ -115,7 +115,7 @@ class Faults:
         self.forgotten_claims += forgotten
 
     async def _pause(self) -> None:
-        destination = self._rng.choice(("block", "skip"))
+        destination = self._rng.choice(("block", "skip", "rules"))
         await self._fleet.command("pause", destination)
         await asyncio.sleep(self._rng.uniform(0.5, 2.0))
         await self._fleet.command("resume", destination)

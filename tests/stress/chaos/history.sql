@@ -16,9 +16,17 @@ CREATE TABLE chaos.history (
     redrive     boolean     NOT NULL,
     claims      integer     NOT NULL,
     locked_by   text,
-    seen        pg_snapshot
+    seen        pg_snapshot,
+    -- For wrongly_unsent.sql.
+    topic          text,
+    wanted         boolean,
+    since          timestamptz,
+    expires_at     timestamptz,
+    discard_reason text,
+    superseded_by  bigint
 );
 CREATE INDEX ON chaos.history (destination, entity_key, job_id);
+CREATE INDEX ON chaos.history (job_id);
 
 ALTER TABLE outbox.job ADD COLUMN seen pg_snapshot;
 
@@ -37,9 +45,12 @@ BEGIN
         VALUES (OLD.id, OLD.destination, OLD.entity_key, OLD.status, 'deleted', false, OLD.redrive, OLD.claims);
         RETURN NULL;
     END IF;
-    INSERT INTO chaos.history (job_id, destination, entity_key, was, status, holds_lane, redrive, claims, locked_by, seen)
+    INSERT INTO chaos.history (job_id, destination, entity_key, was, status, holds_lane, redrive, claims, locked_by, seen,
+                               topic, wanted, since, expires_at, discard_reason, superseded_by)
     VALUES (NEW.id, NEW.destination, NEW.entity_key, CASE TG_OP WHEN 'UPDATE' THEN OLD.status END, NEW.status,
-            NEW.holds_lane, NEW.redrive, NEW.claims, NEW.locked_by, NEW.seen);
+            NEW.holds_lane, NEW.redrive, NEW.claims, NEW.locked_by, coalesce(NEW.seen, pg_current_snapshot()),
+            NEW.topic, (NEW.payload ->> 'wanted')::boolean, coalesce(NEW.scheduled_at, NEW.created_at), NEW.expires_at,
+            NEW.discard_reason, NEW.superseded_by);
     RETURN NULL;
 END
 $$;

@@ -8,13 +8,16 @@ from typing import Any
 
 from psycopg import AsyncConnection
 
+from relay.model.discard import DISCARD_REASONS
+from tests.stress.chaos import rules
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.receiver import LATE, Arrival
 
 Row = tuple[Any, ...]
 
 _JOBS = b"""
-SELECT id, destination, entity_key, status, holds_lane, idempotency_key, convert_to(payload::text, 'UTF8')
+SELECT id, destination, entity_key, status, holds_lane, idempotency_key, convert_to(payload::text, 'UTF8'),
+       discard_reason
   FROM outbox.job
 """
 # Nothing is old enough to be deleted.
@@ -37,6 +40,11 @@ class Verdict:
     delivered: int = 0
     dead: int = 0
     behind_dead: int = 0
+    expired: int = 0
+    superseded: int = 0
+    filtered: int = 0
+    wrongly_unsent: int = 0
+    wrongly_sent: int = 0
     lost: int = 0
     attempts: int = 0
     duplicates: int = 0
@@ -102,11 +110,22 @@ async def judge_events(connection: AsyncConnection, verdict: Verdict) -> None:
         verdict.faults.append("no event was written: the run does not test them")
 
 
+async def judge_rules(connection: AsyncConnection, arrivals: list[Arrival], verdict: Verdict) -> None:
+    """Checks the jobs that `judge` has counted as discarded by a rule, and those that were sent in spite of one."""
+    unsent = [sentence for _, sentence in await rules.wrongly_unsent(connection, [rules.NAME], rules.MAX_AGE_S)]
+    unsent += [f"job {id_} is a last state, and was skipped" for id_ in await rules.last_states_skipped(connection)]
+    sent = await rules.never_to_be_sent(connection) & {arrival.sequence for arrival in arrivals}
+    verdict.wrongly_unsent, verdict.wrongly_sent = len(unsent), len(sent)
+    verdict.faults += [*unsent, *(f"job {id_} was sent, though filtered or expired" for id_ in sorted(sent))]
+    unused = [reason for reason in DISCARD_REASONS if not getattr(verdict, reason)]
+    verdict.faults += [f"no job was {reason}: the run does not test that rule" for reason in unused]
+
+
 def _fates(
     rows: list[Row], by_job: dict[int, list[Arrival]], given_up: set[Row], verdict: Verdict, fleet: Fleet
 ) -> None:
     standing = {(row[1], row[2]) for row in rows if row[3] == "dead" and row[4]}
-    for id_, destination, entity_key, status, *_ in rows:
+    for id_, destination, entity_key, status, *_, discard_reason in rows:
         accepted = [a for a in by_job[id_] if a.status == 204]
         verdict.jobs += 1
         verdict.attempts += len(by_job[id_])
@@ -118,6 +137,8 @@ def _fates(
                 verdict.faults.append(f"job {id_} is done, and the receiver never accepted it")
         elif status == "dead":
             verdict.dead += 1
+        elif status == "discarded" and discard_reason in DISCARD_REASONS:
+            setattr(verdict, discard_reason, getattr(verdict, discard_reason) + 1)
         elif status in {"pending", "blocked"} and (destination, entity_key) in standing:
             verdict.behind_dead += 1
         elif destination != "events":  # an event may have been written just before the replicas stopped

@@ -8,6 +8,8 @@ import random
 import psycopg
 from psycopg import AsyncConnection
 
+from tests.stress.chaos import rules
+
 LOCKED = [f"locked-{n}" for n in range(30)]
 LOOSE = [f"loose-{n}" for n in range(8)]
 
@@ -34,7 +36,7 @@ class Producer:
                         await self._transaction(connection)
             await asyncio.sleep(0.1)
 
-    async def _transaction(self, connection: AsyncConnection) -> None:
+    async def _insert(self, connection: AsyncConnection) -> None:
         rng = self._rng
         kind = rng.random()
         entity = rng.choice(LOCKED) if kind < 0.6 else rng.choice(LOOSE) if kind < 0.85 else None
@@ -45,6 +47,10 @@ class Producer:
                 payload = {"poison": rng.random() < 0.01, "pad": "ü" * rng.randrange(40)}
                 body = json.dumps(payload, ensure_ascii=False)
                 await cursor.execute(INSERT, (entity, body, rng.choice((0, 1, 1, 1, 3))))
+
+    async def _transaction(self, connection: AsyncConnection) -> None:
+        rng = self._rng
+        await self._insert(connection)
         # Some commits come late: the window in which ids and commits can be in different orders.
         await asyncio.sleep(rng.choice((0.0, 0.0, 0.005, 0.02, 0.3)))
         if rng.random() < 0.07:
@@ -54,3 +60,10 @@ class Producer:
             await connection.commit()
             self.committed += 1
         await asyncio.sleep(rng.uniform(0.0, 0.05))
+
+
+class RuledProducer(Producer):
+    """Inserts the jobs of the destination with rules."""
+
+    async def _insert(self, connection: AsyncConnection) -> None:
+        await rules.insert(connection, self._rng)

@@ -3,8 +3,8 @@
 A history is a random sequence of claims, settles, reclaims, commits and operations, drawn from the seed. Any of them
 may be paused inside a statement while others continue. Replies to claims are lost, and leases expire at the last
 attempt. In a quarter of the histories a lower id is committed late while an operator ends the job that its lane waits
-for. After the last move there are only claims. The exit code is 1 if the oracle finds a fault. `--only N` repeats
-history N and prints every move.
+for. Three in eight have expiry, latest only and a filter. After the last move there are only claims. The exit code is 1
+if the oracle finds a fault. `--only N` repeats history N and prints every move.
 
 With `--broken` both statements of a settle share one snapshot. The run ends when that is caught, with exit code 0, or 1
 if it never is.
@@ -23,9 +23,12 @@ from collections.abc import Iterator
 from relay.database.connection import pool
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
+from relay.model.discard import DISCARD_REASONS
+from tests.stress.chaos.rules import wrongly_unsent
 from tests.stress.histories import oracle
 from tests.stress.histories.harness import Harness
 from tests.stress.histories.history import History
+from tests.stress.histories.rules import MAX_AGE_S
 from tests.stress.histories.stop_points import STOP_POINTS, gated
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
@@ -33,6 +36,8 @@ from tests.support.postgres import Postgres
 WORKERS = 4
 # After this many histories every stop point must have been used. Otherwise the gates do not work.
 ENOUGH = 500
+# After this many, every rule must have discarded a job.
+ENOUGH_FOR_RULES = 100
 
 
 class Run:
@@ -54,10 +59,12 @@ class Run:
         """Runs histories in one database until none is left."""
         async with Harness(dsn) as harness:
             self.postgres = harness.control.info.server_version // 10_000
+            ruled = []
             for number in self._numbers:
                 if self.broken and self.faults:
                     break
                 history = History(harness, self.seed, number)
+                ruled += [history.name] if history.ruled else []
                 try:
                     await history.run()
                     self._note(number, history.record.faults + await oracle.judge(harness.control, history.name))
@@ -69,6 +76,8 @@ class Run:
                 self.tally += history.record.tally
             for name, faults in (await oracle.overtaken(harness.control)).items():
                 self._note(int(name[1:]), faults)
+            for name, fault in await wrongly_unsent(harness.control, ruled, MAX_AGE_S):
+                self._note(int(name[1:]), [fault])
             row = await (await harness.control.execute(b"SELECT count(*) FROM outbox.job")).fetchone()
             self.tally["jobs"] += row[0] if row else 0
             self.tally += harness.tally
@@ -132,6 +141,9 @@ def report(run_: Run, took_s: float, *, told: bool, as_json: bool) -> int:
     dead = run_.unused_stop_points()
     for name in dead:
         print(f"no statement was ever paused at {name!r}")
+    unused = [reason for reason in DISCARD_REASONS if not run_.tally[reason] and run_.histories >= ENOUGH_FOR_RULES]
+    for reason in unused:
+        print(f"no job was ever {reason}")
     for name, stops in run_.stops.items():
         print(f"{stops:8} paused at {name}")
     figures = {"histories": run_.histories, "failed": len(run_.faults), "errors": len(run_.errors), **run_.tally}
@@ -141,7 +153,7 @@ def report(run_: Run, took_s: float, *, told: bool, as_json: bool) -> int:
         of = {"seed": run_.seed, "broken": run_.broken, "postgresql": run_.postgres}
         print(json.dumps({**of, **figures, "stops": run_.stops}))
     as_expected = bool(run_.faults) is run_.broken
-    return 0 if as_expected and not dead and not run_.errors else 1
+    return 0 if as_expected and not (dead or unused or run_.errors) else 1
 
 
 if __name__ == "__main__":

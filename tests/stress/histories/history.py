@@ -4,10 +4,13 @@ import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from psycopg import AsyncConnection
+
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.integration.database.jobs import reclaim
+from tests.stress.histories import rules
 from tests.stress.histories.harness import REPLICAS, Actor, Harness
 from tests.stress.histories.operator import Operator
 from tests.stress.histories.replica import LOST_RACES, Record, Replica
@@ -28,13 +31,15 @@ class History:
     """History `number` of a seed. Its destination has a name of its own, so histories share the table.
 
     A `silent` history ends without a new job, which would unblock a stranded lane. Half of these have a `scenario`: a
-    lower id is committed late while an operator ends the job that its lane waits for; see `_begin_scenario`.
+    lower id is committed late while an operator ends the job that its lane waits for; see `_begin_scenario`. Half of
+    the histories without one are `ruled`: their destination has expiry, latest only and a filter.
     """
 
     def __init__(self, harness: Harness, seed: int, number: int) -> None:
         self.rng = random.Random(f"{seed}-{number}")
         self.silent = number % 2 == 0
         self.scenario = number % 4 == 0
+        self.ruled = number % 8 in (1, 2, 3)
         self.name = f"h{number}"
         self.record = Record()
         self._harness = harness
@@ -47,10 +52,14 @@ class History:
             on_dead=self.rng.choice(["block", "skip"]),
             retry=RetryPolicy(max_attempts=self.rng.choice([1, 3])),
         )
+        if self.ruled:
+            self._policy = rules.with_rules(self._policy)
         self._replicas = [
             Replica(n, self._store(claimer, n), self._store(settler, n), self._policy, self.record, self.rng)
             for n, (claimer, settler) in enumerate(zip(harness.claimers, harness.settlers, strict=True))
         ]
+        for replica, settler in zip(self._replicas, harness.settlers, strict=True):
+            replica.rules = rules.Rules(settler.database, self._policy, self.record.tally) if self.ruled else None
 
         self._operator = Operator(
             self.name,
@@ -93,6 +102,8 @@ class History:
             moves.append((3, self._expire))
         if harness.sweeper.task is None and self.record.expired:
             moves.append((5, self._reclaim))
+        if harness.sweeper.task is None and self.ruled:
+            moves.append((4, self._apply_rules))
         if harness.operator.task is None:
             moves.append((6, self._operate))
         if producing:
@@ -128,7 +139,17 @@ class History:
         outcomes = replica.outcomes()
         what = f"{replica.number} settles {[(s.job.id, s.status, s.holds_lane, s.chain) for s in outcomes]}"
         settler = self._harness.settlers[replica.number]
-        await self._begin(settler, lambda: replica.settle(outcomes), what, "settle", "settle_lanes")
+        work = partial(replica.settle, outcomes)
+        if self.ruled and self.rng.random() < 0.6:
+            await self._begin(settler, work, what, "look_ahead", "discard_waiting", "settle_discarded", stops=1.0)
+        else:
+            await self._begin(settler, work, what, "settle", "settle_lanes")
+
+    async def _apply_rules(self) -> None:
+        sweeper, width = self._harness.sweeper, self.rng.choice([2, 3, 100])
+        work = partial(rules.Rules(sweeper.database, self._policy, self.record.tally).sweep, width)
+        statements = ("scan_lanes", "lock_lanes", "discard_waiting", "settle_lanes")
+        await self._begin(sweeper, work, f"applies the rules, {width} jobs at a time", *statements, stops=0.7)
 
     async def _expire(self) -> None:
         replica = self.rng.choice([replica for replica in self._replicas if replica.held or replica.unknown])
@@ -170,7 +191,7 @@ class History:
             await self._finish_producer(n, commits=self.rng.random() < 0.85)
         else:
             lane = self.rng.choice(self._lanes)
-            await producer.execute(_INSERT, (self.name, lane, self.rng.choice([1, 1, 2])))
+            await self._insert(producer, lane)
             self._open[n] += 1
             self.record.moves.append(f"producer {n} inserts into {lane}")
             if self.rng.random() < 0.5:
@@ -216,8 +237,11 @@ class History:
             )
 
     async def _insert_now(self) -> None:
-        lane = self.rng.choice(self._lanes)
-        await self._harness.control.execute(_INSERT, (self.name, lane, self.rng.choice([1, 1, 2])))
+        await self._insert(self._harness.control, self.rng.choice(self._lanes))
+
+    async def _insert(self, connection: AsyncConnection, lane: str) -> None:
+        place = self.name, lane, self.rng.choice([1, 1, 2])
+        await (rules.insert(connection, place, self.rng) if self.ruled else connection.execute(_INSERT, place))
 
     async def _open_one(self) -> None:
         actor = self.rng.choice([actor for actor in self._harness.actors if actor.closed is not None])

@@ -13,7 +13,8 @@ from relay.operator.jobs import Jobs
 from relay.operator.selection import Selection
 from tests.stress.histories.replica import Record
 
-_DEAD = b"SELECT id FROM outbox.job WHERE destination = %s AND status = 'dead' ORDER BY id"
+# A job that a rule has discarded can be redriven too.
+_DEAD = b"SELECT id FROM outbox.job WHERE destination = %s AND (status = 'dead' OR discard_reason <> '') ORDER BY id"
 _IDS = b"SELECT id FROM outbox.job WHERE destination = %s ORDER BY id"
 
 Work = Callable[[], Awaitable[None]]

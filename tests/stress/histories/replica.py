@@ -12,6 +12,7 @@ from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from tests.integration.database.jobs import settled_ids
+from tests.stress.histories.rules import Rules
 
 # With one snapshot for both statements of a settle, a lock on a changed row fails with this error too.
 LOST_RACES = (*CONFLICTS, errors.SerializationFailure)
@@ -30,7 +31,8 @@ class Record:
 class Replica:
     """Claims on one connection and settles on another, like the relay's two loops.
 
-    `held` are its running jobs. `unknown` are those whose claim got no reply, so it does not know of them.
+    `held` are its running jobs. `unknown` are those whose claim got no reply, so it does not know of them. With
+    `rules`, a job to which one applies is discarded instead of getting its outcome.
     """
 
     def __init__(
@@ -39,6 +41,7 @@ class Replica:
         self.number = number
         self.held: list[Job] = []
         self.unknown: list[Job] = []
+        self.rules: Rules | None = None
         self._claims = claims
         self._settles = settles
         self._policy = policy
@@ -85,11 +88,20 @@ class Replica:
 
     async def settle(self, outcomes: list[Settlement]) -> None:
         """Settles these outcomes. After a conflict the jobs stay running and are settled another time."""
+        left = outcomes
         try:
-            settled = await self._settles.settle(outcomes)
+            if self.rules is not None:
+                left = [await self.rules.applied(each) for each in outcomes]
+            while left:
+                await self._write([s for s in left if s.discard] or left)
+                left = [s for s in left if not s.discard] if any(s.discard for s in left) else []
         except LOST_RACES:
-            self.held += [s.job for s in outcomes]
+            self.held += [s.job for s in left]
             raise
+
+    async def _write(self, outcomes: list[Settlement]) -> None:
+        settled = await self._settles.settle(outcomes)
+        self._record.tally.update(job.discard_reason for job in settled.discarded)
         self.held += settled.started
         record, written = self._record, settled_ids(settled)
         record.tally["settles"] += 1

@@ -13,6 +13,7 @@ from relay.cli.main import main
 from relay.config import Settings
 from relay.model.delivery import ErrorClass
 from relay.operator.ping import TOPIC
+from relay.telemetry.instruments import INSTRUMENTS
 from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked
 from tests.system.docs.reference import reference
 
@@ -116,7 +117,7 @@ def test_every_setting_that_the_guides_name_exists() -> None:
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
     schema = "\n".join(file.read_text() for file in (ROOT / "schema").glob("*.sql"))
     events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
-    known = _settings() | foreign | set(ErrorClass) | events
+    known = _settings() | foreign | set(ErrorClass) | events | {each.name for each in INSTRUMENTS}
     for path in GUIDES:
         for code in inline_code(text(path)):
             for word in re.findall(r"^[a-z]+(?:[_.][a-z]+)+(?=$|: )", code):

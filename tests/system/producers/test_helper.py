@@ -38,6 +38,7 @@ FULL = Job(
     max_attempts=7,
     traceparent=TRACEPARENT,
     tracestate="congo=t61",
+    expires_at=datetime(2099, 1, 2, tzinfo=UTC),
 )
 BINARY = Job("order.paid", body=b"\x00\xff", content_type="application/octet-stream", destination="search")
 COLUMNS = psycopg.sql.SQL(", ").join(map(psycopg.sql.Identifier, Job.__slots__))

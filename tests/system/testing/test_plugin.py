@@ -61,6 +61,12 @@ def outbox_dsn(postgres: Postgres) -> str:
     return postgres.create_database("application")
 
 
+@pytest.fixture(scope="session")
+def outbox_destinations() -> dict[str, object]:
+    """The default destination, with a filter."""
+    return {"test": {"topics": ["*"], "filter": {"path": "$.unwanted", "exists": False}}}
+
+
 @pytest.fixture
 def application(outbox: "Outbox", outbox_dsn: str) -> Iterator[psycopg.Connection]:
     """A connection of the application under test."""
@@ -232,3 +238,12 @@ def test_a_job_that_waits_is_named_and_leaves_nothing_behind(outbox: "Outbox", o
             outbox.nothing_waits()
         outbox.end()
         assert connection.execute("SELECT FROM outbox.job WHERE status = 'dead'").fetchall() == []
+
+
+def test_a_test_sees_the_jobs_that_a_rule_discards(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.execute("INSERT INTO outbox.job (topic, payload, expires_at) VALUES ('code', '{}', '2020-01-01')")
+    application.execute("""INSERT INTO outbox.job (topic, payload) VALUES ('code', '{"unwanted": 1}')""")
+    assert {outbox.discarded("code").discard_reason for _ in range(2)} == {"expired", "filtered"}
+    outbox.timeout_s = 0.0
+    with pytest.raises(pytest.fail.Exception, match=r"\(code\) for test is discarded as filtered"):
+        outbox.delivered("code")

@@ -1,6 +1,7 @@
 -- Scans `width` jobs of all destinations after the id `after`, for the selected jobs of the source whose events the
 -- merge's destination lacks. Returns the ids scanned, in order; the ids of these jobs; and the ids and entity keys of
--- those that are late: a later job of their entity was sent.
+-- those that are late: a later job of their entity was sent. `lacking` counts those that are left out, since a rule has
+-- discarded them at the source.
 --
 -- The jobs of one event are equal in idempotency key, topic, entity key and the start of their transaction. An erased
 -- job has lost its entity key.
@@ -14,7 +15,7 @@ WITH merging AS MATERIALIZED (
     SELECT b.destination, b.source, b.topic, b.since FROM outbox.backfill b WHERE b.destination = %(destination)s
 ),
 scanned AS MATERIALIZED (
-    SELECT j.id, j.destination, j.status, j.topic, j.entity_key, j.idempotency_key, j.created_at,
+    SELECT j.id, j.destination, j.status, j.topic, j.entity_key, j.idempotency_key, j.created_at, j.discard_reason,
            coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) AS bytes
       FROM outbox.job j
      WHERE j.id > %(after)s::bigint AND j.id <= %(up_to)s::bigint
@@ -31,8 +32,9 @@ subscribed AS MATERIALIZED (
       FROM (SELECT DISTINCT f.topic FROM found f) t
      WHERE %(destination)s::text = ANY (outbox.subscribers(t.topic))
 ),
-missing AS MATERIALIZED (
-    SELECT f.id, f.entity_key, (next.destination, next.entity_key) = (m.destination, f.entity_key) AS late
+selected AS MATERIALIZED (
+    SELECT f.id, f.entity_key, f.status,
+           (next.destination, next.entity_key) = (m.destination, f.entity_key) AS late
       FROM merging m
       JOIN found f ON f.destination = m.source
       LEFT JOIN LATERAL (
@@ -51,12 +53,16 @@ missing AS MATERIALIZED (
             ORDER BY n.destination, n.entity_key, n.job_id
             LIMIT 1
            ) next ON true
-     WHERE twin.job_id IS NULL AND f.status <> 'discarded'
+     WHERE twin.job_id IS NULL AND (f.status <> 'discarded' OR f.discard_reason IS NOT NULL)
        AND f.topic IN (SELECT s.topic FROM subscribed s)
        AND (m.since IS NULL OR f.created_at >= m.since)
        AND (m.topic IS NULL OR f.topic = m.topic OR (right(m.topic, 1) = '*' AND starts_with(f.topic, left(m.topic, -1))))
+),
+missing AS (
+    SELECT s.* FROM selected s WHERE s.status <> 'discarded'
 )
 SELECT ARRAY(SELECT f.id FROM found f ORDER BY f.id) AS scanned_ids,
        ARRAY(SELECT m.id FROM missing m) AS ids,
        ARRAY(SELECT m.id FROM missing m WHERE m.late) AS late_ids,
-       ARRAY(SELECT DISTINCT m.entity_key FROM missing m WHERE m.late) AS late_entities
+       ARRAY(SELECT DISTINCT m.entity_key FROM missing m WHERE m.late) AS late_entities,
+       (SELECT count(*) FROM selected s WHERE s.status = 'discarded') AS lacking

@@ -16,6 +16,7 @@ WITH needed AS (
                    ('backfill', 'SELECT INSERT UPDATE'),
                    ('replay_job', 'SELECT INSERT UPDATE DELETE'),
                    ('routing_failure', 'SELECT DELETE'),
+                   ('expiry', 'SELECT INSERT UPDATE DELETE'),
                    ('traffic', 'SELECT INSERT UPDATE DELETE')) AS t (name, privileges)
      UNION ALL
     SELECT 'SELECT on sequences outbox.job_id_seq and outbox.operation_id_seq',

@@ -15,7 +15,7 @@ WITH relay_table AS (
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
-                         'backfill', 'backfill_job', 'traffic', 'routing_failure', 'migration')
+                         'backfill', 'backfill_job', 'traffic', 'routing_failure', 'expiry', 'migration')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -82,8 +82,8 @@ SELECT f.kind, f.on_table, f.name, f.stops
           FROM (VALUES ('job', 'table'), ('destination', 'table'), ('attempt', 'table'), ('operation', 'table'),
                        ('sample', 'table'), ('replica', 'table'), ('replay', 'table'), ('replay_job', 'table'),
                        ('backfill', 'table'), ('backfill_job', 'table'), ('traffic', 'table'),
-                       ('routing_failure', 'table'), ('idle', 'sequence'), ('job_id_seq', 'sequence'),
-                       ('operation_id_seq', 'sequence')) AS w (name, what)
+                       ('routing_failure', 'table'), ('expiry', 'table'), ('idle', 'sequence'),
+                       ('job_id_seq', 'sequence'), ('operation_id_seq', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)
          UNION ALL

@@ -202,7 +202,8 @@ started AS (
               -- Producers may write trace context of any length, outside the byte limits. No valid value is longer.
               CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
               CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
-              date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s
+              date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,
+              date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived
 ),
 durable AS MATERIALIZED (
     -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.
@@ -226,7 +227,7 @@ SELECT s.*, NULL::smallint AS priority, NULL::integer AS scanned, NULL::timestam
        NULL::bigint AS last_id, NULL::boolean AS retries, NULL::text AS synchronous_commit
   FROM started s
  UNION ALL
-SELECT NULL, r.destination, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
+SELECT NULL, r.destination, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
        r.priority, seen.scanned, seen.last_run_at, seen.last_id, r.retries, (SELECT d.setting FROM durable d)
   FROM range r
   JOIN (SELECT d.ordinal, count(*)::integer AS scanned, max(d.run_at) AS last_run_at,

@@ -75,7 +75,8 @@ started AS (
               -- As in claim.sql: no valid trace context is longer.
               CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
               CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
-              date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s
+              date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,
+              date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived
 )
 SELECT s.*, n.due, CASE WHEN s.entity_key IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
   FROM (SELECT count(*)::integer AS due FROM due) n

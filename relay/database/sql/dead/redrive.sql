@@ -1,5 +1,5 @@
--- Makes dead jobs due again, with a new budget and the same idempotency key, and records the operations. With
--- `delivered` it does so for done jobs as well.
+-- Makes dead jobs due again, with a new budget and the same idempotency key, and records the operations. It does so
+-- for jobs that a rule has discarded too, and with `delivered` for done jobs. No rule applies to them any more.
 --
 -- A dead job that blocks its lane (`holds_lane`) was not overtaken: the lane continues with it. A job with an entity
 -- key and without `holds_lane` may have been overtaken. It is refused without `force`, and with `force` it is marked as
@@ -9,16 +9,19 @@
 -- locks   the rows, waited for; their status is checked again. A dead holder is its lane's mutex. A job without
 --         `holds_lane` returns like a late commit: it is due and never blocked, so the next claim finds it, and
 --         settle_lanes.sql need not follow.
--- index   job_pkey; replay_running and replay_job_pkey.
+-- index   job_pkey; replay_running and replay_job_pkey; operation_job.
 -- order   id, as given.
 WITH found AS MATERIALIZED (
-    SELECT j.id, j.status
+    SELECT j.id, j.status, j.discard_reason
       FROM unnest(%(ids)s::bigint[]) AS i (id)
      CROSS JOIN LATERAL (
-           SELECT k.id, k.status
+           SELECT k.id, k.status, k.discard_reason
              FROM outbox.job k
             WHERE k.id = i.id
-              AND (k.status = 'dead' OR (k.status = 'done' AND %(delivered)s::boolean))
+              AND (k.status = 'dead' OR (k.status = 'done' AND %(delivered)s::boolean)
+                   -- An erasure by an earlier release leaves the reason.
+                   OR (k.status = 'discarded' AND k.discard_reason IS NOT NULL
+                       AND (SELECT bool_or(o.verb = 'erase') FROM outbox.operation o WHERE o.job_id = k.id) IS NOT TRUE))
               AND (k.holds_lane OR k.entity_key IS NULL OR %(force)s::boolean)
               FOR UPDATE
            ) j
@@ -33,7 +36,10 @@ redriven AS (
            locked_by = NULL,
            locked_until = NULL,
            redrive = j.redrive OR j.status = 'done' OR (j.entity_key IS NOT NULL AND NOT j.holds_lane),
-           holds_lane = true
+           holds_lane = true,
+           revived = true,
+           discard_reason = NULL,
+           superseded_by = NULL
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))
     RETURNING j.id, j.destination, j.entity_key, j.redrive
 ),
@@ -47,7 +53,8 @@ replayed AS (
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)
     SELECT %(actor)s::text, 'redrive', r.id, r.destination,
-           jsonb_strip_nulls(jsonb_build_object('was', f.status, 'marked', r.redrive, 'why', %(why)s::text))
+           jsonb_strip_nulls(jsonb_build_object(
+               'was', f.status, 'discard_reason', f.discard_reason, 'marked', r.redrive, 'why', %(why)s::text))
       FROM redriven r
       JOIN found f ON f.id = r.id
 )

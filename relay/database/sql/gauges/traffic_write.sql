@@ -1,19 +1,25 @@
--- Adds to the current minute and the current hour of each destination in `rows`: attempts are added up, and of the
--- backlog and the dead letters the largest number is kept.
+-- Adds to the current minute and the current hour of each destination in `rows`: attempts and discards are added
+-- up, and of the backlog and the dead letters the largest number is kept.
 --
 -- locks   the rows. Other replicas update them too, and wait until this transaction ends.
 -- index   traffic_pkey. The update changes no index (HOT).
 -- order   that of the index, so that two replicas cannot deadlock.
-INSERT INTO outbox.traffic AS t (step, at, destination, delivered, failed, backlog, dead, durations)
+INSERT INTO outbox.traffic AS t (step, at, destination, delivered, failed, backlog, dead, durations, expired, superseded,
+                                 filtered)
 SELECT s.step, date_trunc(s.step, now(), 'UTC') AS at, n.destination, coalesce(n.delivered, 0), coalesce(n.failed, 0),
-       coalesce(n.backlog, 0), coalesce(n.dead, 0), coalesce(n.durations, '{}')
+       coalesce(n.backlog, 0), coalesce(n.dead, 0), coalesce(n.durations, '{}'), coalesce(n.expired, 0),
+       coalesce(n.superseded, 0), coalesce(n.filtered, 0)
   FROM jsonb_to_recordset(%(rows)s)
-       AS n (destination text, delivered integer, failed integer, backlog integer, dead integer, durations integer[])
+       AS n (destination text, delivered integer, failed integer, backlog integer, dead integer, durations integer[],
+             expired integer, superseded integer, filtered integer)
  CROSS JOIN unnest('{minute,hour}'::text[]) AS s (step)
  ORDER BY s.step, n.destination
     ON CONFLICT (step, at, destination) DO UPDATE
        SET delivered = t.delivered + excluded.delivered,
            failed = t.failed + excluded.failed,
+           expired = t.expired + excluded.expired,
+           superseded = t.superseded + excluded.superseded,
+           filtered = t.filtered + excluded.filtered,
            backlog = greatest(t.backlog, excluded.backlog),
            dead = greatest(t.dead, excluded.dead),
            durations = ARRAY(SELECT coalesce(b.old, 0) + coalesce(b.new, 0)

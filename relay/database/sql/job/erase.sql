@@ -1,8 +1,8 @@
 -- Erases the body, headers and entity key of finished jobs, and records the operations without them. With `discard` also
 -- of jobs that wait or are dead. erase_attempts.sql follows in the same transaction.
 --
--- Every erased job is `discarded` afterwards, also a delivered one. Discarded jobs are never sent again, so no receiver
--- gets the empty body.
+-- Every erased job is `discarded` afterwards, also a delivered one. Without a `discard_reason` such a job is never
+-- sent again, so no receiver gets the empty body.
 --
 -- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql.
 --
@@ -31,6 +31,8 @@ erased AS (
            -- The snapshot may have the job as running; see claim.sql.
            locked_by = NULL,
            locked_until = NULL,
+           discard_reason = NULL,
+           superseded_by = NULL,
            entity_key = NULL,
            headers = NULL,
            payload = NULL,

@@ -17,7 +17,7 @@
 -- order   that of the index; running jobs by id. `run_at` is returned as text too, which is exact.
 WITH scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.id DESC) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'newest' AND j.id < %(after_id)s::bigint
@@ -25,7 +25,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'oldest' AND j.id > %(after_id)s::bigint
@@ -33,7 +33,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'ids' AND j.id = ANY (%(ids)s::bigint[]) AND j.id > %(after_id)s::bigint
@@ -41,7 +41,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'due' AND j.status = 'pending'
@@ -52,7 +52,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.destination, j.entity_key, j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'lanes' AND j.holds_lane AND j.entity_key IS NOT NULL
@@ -62,7 +62,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.destination, j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'dead' AND j.status = 'dead'
@@ -71,7 +71,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'unrouted' AND j.status = 'unrouted' AND j.id > %(after_id)s::bigint
@@ -79,7 +79,7 @@ WITH scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT r.id, r.destination, r.topic, r.entity_key, r.idempotency_key, r.status, r.attempts,
-           r.created_at, r.run_at, r.finished_at, r.priority,
+           r.created_at, r.run_at, r.finished_at, r.priority, r.discard_reason, r.superseded_by,
            row_number() OVER (ORDER BY r.id) AS ordinal
        FROM (SELECT j.*
                FROM outbox.job j
@@ -112,6 +112,7 @@ found AS MATERIALIZED (
                        OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1))))
                   AND (%(entity_key)s::text IS NULL OR s.entity_key = %(entity_key)s::text)
                   AND (%(idempotency_key)s::text IS NULL OR s.idempotency_key = %(idempotency_key)s::text)
+                  AND (%(discard_reason)s::text IS NULL OR s.discard_reason = %(discard_reason)s::text)
                   AND (%(since)s::timestamptz IS NULL OR h.at >= %(since)s::timestamptz)
                   AND (%(until)s::timestamptz IS NULL OR h.at <= %(until)s::timestamptz)
                   AND (%(error)s::text IS NULL
@@ -126,7 +127,7 @@ found AS MATERIALIZED (
      LIMIT %(most)s + 1
 )
 SELECT p.id, p.destination, p.topic, p.entity_key, p.idempotency_key, p.status, p.attempts, p.created_at, p.run_at,
-       p.finished_at,
+       p.finished_at, p.discard_reason, p.superseded_by,
        (SELECT a.error_class || ': ' || a.detail
           FROM outbox.attempt a
          WHERE a.job_id = p.id

@@ -8,10 +8,10 @@ BEGIN
     GRANT USAGE ON SCHEMA outbox TO outbox_producer, outbox_relay, outbox_reader;
 
     GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at,
-                  priority, max_attempts, traceparent, tracestate),
+                  priority, max_attempts, traceparent, tracestate, expires_at),
           -- The trigger job_route refuses every value but the default in these.
           INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
-                  scheduled_at, reported_at),
+                  scheduled_at, reported_at, discard_reason, superseded_by, revived),
           SELECT (id)
        ON outbox.job TO outbox_producer;
     GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
@@ -20,7 +20,8 @@ BEGIN
 
     GRANT SELECT, UPDATE, DELETE ON outbox.job TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE ON outbox.destination, outbox.sample, outbox.replay, outbox.backfill TO outbox_relay;
-    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt, outbox.replica, outbox.replay_job, outbox.traffic
+    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt, outbox.replica, outbox.replay_job, outbox.traffic,
+                                            outbox.expiry
        TO outbox_relay;
     GRANT DELETE ON outbox.backfill TO outbox_relay;
     GRANT SELECT, INSERT, DELETE ON outbox.backfill_job TO outbox_relay;
@@ -38,7 +39,7 @@ BEGIN
 
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
                     outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
-                    outbox.backfill_job, outbox.routing_failure
+                    outbox.backfill_job, outbox.routing_failure, outbox.expiry
        TO outbox_reader;
 END
 $$

@@ -1,6 +1,6 @@
 -- Makes the next jobs of a replay due: `width` of them, and the others of the last one's entity. They get the lowest
 -- priority, a new budget of attempts and the mark of a redrive, and become due one after the other at the replay's rate,
--- in tenths of a second.
+-- in tenths of a second. They are `revived`, so no rule discards them.
 --
 -- All jobs of an entity become pending in one transaction. They have lower ids than its waiting jobs, so each of them is
 -- the lane's holder before any of those. But a claim or a settle that began earlier does not see them, and could start a
@@ -58,6 +58,7 @@ made_due AS (
        SET status = 'pending',
            holds_lane = true,
            redrive = true,
+           revived = true,
            attempts = 0,
            priority = 3,
            run_at = p.due_at + CASE WHEN p.held THEN %(hold_s)s::float8 * interval '1 s' ELSE interval '0' END,

@@ -21,6 +21,7 @@ restored AS (
        SET status = 'done',
            holds_lane = false,
            redrive = f.redrive,
+           revived = NULL,
            attempts = f.attempts,
            priority = f.priority,
            run_at = f.run_at,

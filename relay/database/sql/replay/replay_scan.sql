@@ -1,15 +1,18 @@
 -- Delivered jobs that a replay would send: scans `width` finished jobs after the time `after`, and those that finished at
 -- the same time as the last of them. With a `replay_id` it adds the matching ones to the replay, at most `left`.
 --
--- Returns their number and the first and last time of delivery; without a `replay_id` one row for each entity key. The
--- last row, whose `jobs` is null, has the number of rows scanned and the time after which the next scan continues.
+-- Returns their number, how many are past their `expires_at` or `max_age_s`, and the first and last time of delivery;
+-- without a `replay_id` one row for each entity key. The last row, whose `jobs` is null, has the number of rows scanned
+-- and the time after which the next scan continues.
 --
 -- locks   none. Only a redrive or retention changes a finished job; replay_due.sql checks it again.
 -- index   job_finished.
 -- order   finished_at, id; so id within a lane.
 WITH scanned AS MATERIALIZED (
     SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.redrive, j.attempts, j.priority, j.run_at,
-           j.scheduled_at, j.finished_at, j.locked_by
+           j.scheduled_at, j.finished_at, j.locked_by,
+           j.expires_at <= now()
+           OR coalesce(j.scheduled_at, j.created_at) <= now() - %(max_age_s)s::float8 * interval '1 s' AS past_expiry
       FROM outbox.job j
      WHERE j.status IN ('done', 'discarded')
        AND j.finished_at > %(after)s::timestamptz AND j.finished_at <= %(until)s::timestamptz
@@ -37,8 +40,9 @@ added AS (
      WHERE %(replay_id)s::bigint IS NOT NULL
 )
 SELECT CASE WHEN %(replay_id)s::bigint IS NULL THEN m.entity END AS entity_key, count(*) AS jobs,
-       min(m.finished_at) AS first_at, max(m.finished_at) AS last_at, NULL::bigint AS scanned
+       min(m.finished_at) AS first_at, max(m.finished_at) AS last_at, NULL::bigint AS scanned,
+       count(*) FILTER (WHERE m.past_expiry) AS past_expiry
   FROM matching m
  GROUP BY 1
  UNION ALL
-SELECT NULL, NULL, NULL, max(s.finished_at), count(*) FROM scanned s
+SELECT NULL, NULL, NULL, max(s.finished_at), count(*), NULL FROM scanned s

@@ -1,4 +1,5 @@
--- The attempts of the last 5 minutes and of the last hour, one row for each of the two and each destination that had any.
+-- The attempts and the discards of the last 5 minutes and of the last hour, one row for each of the two and each
+-- destination that had any.
 --
 -- locks   none.
 -- index   traffic_pkey.
@@ -7,8 +8,9 @@ SELECT t.destination, w.minutes, sum(t.delivered)::integer AS delivered, sum(t.f
        ARRAY[sum(t.durations[1]), sum(t.durations[2]), sum(t.durations[3]), sum(t.durations[4]), sum(t.durations[5]),
              sum(t.durations[6]), sum(t.durations[7]), sum(t.durations[8]), sum(t.durations[9]), sum(t.durations[10]),
              sum(t.durations[11]), sum(t.durations[12]), sum(t.durations[13]), sum(t.durations[14])]::integer[]
-       AS durations
+       AS durations,
+       sum(t.expired) AS expired, sum(t.superseded) AS superseded, sum(t.filtered) AS filtered
   FROM unnest('{5,60}'::integer[]) AS w (minutes)
   JOIN outbox.traffic t ON t.step = 'minute' AND t.at > now() - w.minutes * interval '1 min'
  GROUP BY t.destination, w.minutes
-HAVING sum(t.delivered + t.failed) > 0
+HAVING sum(t.delivered + t.failed + t.expired + t.superseded + t.filtered) > 0

@@ -10,6 +10,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from relay.model.delivery import Answer, ErrorClass, Failure, Job, Settlement
 from relay.model.destination import Destination
+from relay.model.discard import Discarded
 from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.support.pages import snippet, table
@@ -30,6 +31,7 @@ async def spans() -> list[ReadableSpan]:
     traces.claimed(0, now_s)
     traces.claimed(3, now_s)
     traces.settled(2, now_s)
+    traces.discarded([Discarded(7, "shop", "t", "superseded", 8, TRACEPARENT, None)])
     with traces.attempt(JOB, SHOP) as attempt:
         attempt.record(Answer(500, {}, b"no"), Settlement(JOB, "pending", failure=FAILED))
     with pytest.raises(asyncio.CancelledError), traces.attempt(JOB, SHOP):
@@ -49,7 +51,7 @@ async def test_the_page_lists_every_attribute_with_its_spans() -> None:
     for span in await spans():
         for attribute in span.attributes or {}:
             found.setdefault(attribute, set()).add(span.name.split()[0])
-    every = {"deliver", "claim", "settle"}
+    every = {"deliver", "discard", "claim", "settle"}
     listed = {
         row[0].strip("`"): every if row[1] == "all" else every & set(re.findall(r"\w+", row[1]))
         for row in table(PAGE, "attribute")

@@ -25,6 +25,7 @@ READS = (
     *(f"job show {{{job}}} --payload --json" for job in SHOWN),
     "status --json",
     "status search --json",
+    'try-filter billing --filter {{"path":"$.a","exists":true}} --json',
 )
 CHANGES = (
     "dead discard {to_discard} --yes --why test --json",

@@ -30,7 +30,7 @@ DOCUMENTED = {
     "outbox_receiver": ("Event", "SCHEMA", "SignatureError", "asyncpg", "psycopg", "sqlalchemy", "verify"),
     "relay.producer": ("Job", "asyncpg", "psycopg", "sqlalchemy"),
     "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn"),
-    "relay.testing.Outbox": ("delivered", "fail_next", "forward_to", "nothing_waits"),
+    "relay.testing.Outbox": ("delivered", "discarded", "fail_next", "forward_to", "nothing_waits"),
 }
 
 
@@ -101,8 +101,8 @@ def _metrics() -> Iterator[str]:
 def _chart() -> Iterator[str]:
     chart = ROOT / "charts/relay"
     schema = json.loads((chart / "values.schema.json").read_text("utf-8"))
-    # The keys below these two are generated from the settings, which are listed already.
-    for name in ("config", "destination"):
+    # The keys below these are generated from the settings, which are listed already.
+    for name in ("config", "destination", "filter"):
         schema["definitions"][name] = {}
     yield from (f"chart value {entry}" for entry in shapes.of_schema(schema, schema))
     for group in yaml.safe_load((chart / "rules/relay.yaml").read_text("utf-8"))["groups"]:

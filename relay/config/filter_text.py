@@ -1,0 +1,20 @@
+"""Reads a filter that is given on its own, and not as a key of the configuration."""
+
+from relay.config import yaml_file
+from relay.config.errors import KeyProblem
+from relay.config.secrets import is_utf8
+from relay.errors import ConfigError
+from relay.model.filter import Filter
+from relay.rules.filter_syntax import FilterError, parse_filter
+
+
+def read_filter(source: str, text: str) -> Filter:
+    """Return the filter in YAML or JSON text. Raises ConfigError, which names `source` and the line."""
+    if not is_utf8(text):
+        raise ConfigError(f"{source}: not UTF-8 text")
+    expected = "expected a filter, such as {path: $.total, gte: 100}"
+    content, origin = yaml_file.parse_mapping(source, text, (), expected=expected)
+    try:
+        return parse_filter(content)
+    except FilterError as error:
+        raise origin.error([KeyProblem(error.place, str(error))]) from None

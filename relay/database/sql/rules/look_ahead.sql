@@ -1,0 +1,29 @@
+-- Claimed jobs of one destination that have not been sent yet, each with the next `width` jobs of its lane from the id
+-- `from_id` on. The columns are those of LaneJob in relay/model/discard.py; the claimed job counts as one that waits.
+--
+-- Times are subtracted as numbers, since PostgreSQL before 17 cannot subtract an infinite timestamp.
+--
+-- locks   none; the statements that discard a job check it again.
+-- index   job_pkey for the claimed job; job_lane for the others, which a row comparison can only read from that index.
+-- order   the claimed jobs as given; id within a lane.
+SELECT c.ordinal, j.id, j.entity_key, j.topic, j.status IN ('pending', 'blocked') OR j.id = c.id AS waits,
+       j.run_at <= now() AND j.has_payload AS due, j.revived IS TRUE AS revived, false AS keeps_turn,
+       coalesce(date_part('epoch', j.expires_at) - date_part('epoch', now()), 'infinity') AS expires_in_s,
+       date_part('epoch', now()) - date_part('epoch', j.since) AS age_s
+  FROM unnest(%(ids)s::bigint[], %(entity_keys)s::text[], %(from_ids)s::bigint[])
+       WITH ORDINALITY AS c (id, entity_key, from_id, ordinal)
+ CROSS JOIN LATERAL (
+       (SELECT k.id, k.entity_key, k.topic, k.status, k.run_at, k.revived, k.expires_at,
+               coalesce(k.scheduled_at, k.created_at) AS since, num_nonnulls(k.payload, k.body) > 0 AS has_payload
+          FROM outbox.job k
+         WHERE k.id = c.id AND (k.status = 'running') IS TRUE)
+        UNION ALL
+       (SELECT k.id, k.entity_key, k.topic, k.status, k.run_at, k.revived, k.expires_at,
+               coalesce(k.scheduled_at, k.created_at), num_nonnulls(k.payload, k.body) > 0
+          FROM outbox.job k
+         WHERE k.holds_lane AND k.entity_key IS NOT NULL AND k.destination = %(destination)s::text
+           AND (k.entity_key, k.id) >= (c.entity_key, c.from_id) AND k.entity_key <= c.entity_key
+         ORDER BY k.destination, k.entity_key, k.id
+         LIMIT %(width)s)
+       ) j
+ ORDER BY c.ordinal, j.id

@@ -1,0 +1,23 @@
+-- Scans `width` pending jobs of one destination after a position. Returns the ids of those that have no entity key and
+-- are older than `max_age_s`, whether there may be `more` jobs, and the position of the last one. Without a job it
+-- returns no row. scan_lanes.sql finds the jobs with an entity key.
+--
+-- locks   none; discard_waiting.sql checks each job again.
+-- index   job_due.
+-- order   that of the index. `run_at` is returned as text, which is exact in any year.
+WITH scanned AS MATERIALIZED (
+    SELECT j.id, j.priority, j.attempts > 0 AS retry, j.run_at,
+           j.entity_key IS NULL AND j.revived IS NOT TRUE
+           AND coalesce(j.scheduled_at, j.created_at) <= now() - %(max_age_s)s::float8 * interval '1 s' AS expired
+      FROM outbox.job j
+     WHERE j.status = 'pending' AND j.destination = %(destination)s::text
+       AND (j.priority, (j.attempts > 0), j.run_at, j.id)
+           > (%(after_priority)s::smallint, %(after_retry)s::boolean, %(after_run_at)s::timestamptz, %(after_id)s::bigint)
+     ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
+     LIMIT %(width)s
+)
+SELECT ARRAY(SELECT e.id FROM scanned e WHERE e.expired) AS ids, (SELECT count(*) FROM scanned) = %(width)s AS more,
+       s.priority AS after_priority, s.retry AS after_retry, to_json(s.run_at) #>> '{}' AS after_run_at, s.id AS after_id
+  FROM scanned s
+ ORDER BY s.priority DESC, s.retry DESC, s.run_at DESC, s.id DESC
+ LIMIT 1

@@ -1,0 +1,48 @@
+-- Settles claimed jobs that a rule discards instead of sending them. The attempt that the claim counted is given back.
+-- settle_lanes.sql follows in the same transaction, as after settle.sql.
+--
+-- A job is released instead if its rule does not apply after all: by the database's clock it has not expired yet, or
+-- the job that supersedes it has ended meanwhile. Such a job is returned without a `discard_reason`.
+--
+-- These jobs have a statement of their own, so that settle.sql costs no more where no rule is used.
+--
+-- fence   (claims, locked_by), as in settle.sql.
+-- locks   the jobs that this replica runs, waited for as in settle.sql.
+-- index   job_pkey, from the arrays.
+-- order   id; the caller sorts the arrays.
+WITH settings AS MATERIALIZED (
+    SELECT set_config('lock_timeout', %(lock_timeout)s, true)
+),
+decided AS MATERIALIZED (
+    SELECT d.*,
+           CASE d.reason
+               WHEN 'expired'
+               THEN (SELECT k.expires_at <= now()
+                            OR coalesce(k.scheduled_at, k.created_at) <= now() - d.max_age_s * interval '1 s'
+                       FROM outbox.job k
+                      WHERE k.id = d.id)
+               WHEN 'superseded'
+               THEN (SELECT k.holds_lane AND k.status <> 'dead' FROM outbox.job k WHERE k.id = d.superseded_by)
+               ELSE true
+           END IS TRUE AS applies
+      FROM settings,
+           unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[], %(reasons)s::text[],
+                  %(superseded_by)s::bigint[], %(max_ages_s)s::float8[])
+           WITH ORDINALITY AS d (id, claims, locked_by, reason, superseded_by, max_age_s, ordinal)
+)
+UPDATE outbox.job j
+   SET status = CASE WHEN d.applies THEN 'discarded' ELSE 'pending' END,
+       holds_lane = NOT d.applies,
+       run_at = CASE WHEN d.applies THEN j.run_at ELSE now() END,
+       finished_at = CASE WHEN d.applies THEN now() END,
+       discard_reason = CASE WHEN d.applies THEN d.reason END,
+       superseded_by = CASE WHEN d.applies THEN d.superseded_by END,
+       attempts = j.attempts - 1,
+       locked_by = NULL,
+       locked_until = NULL
+  FROM decided d
+ WHERE j.id = d.id AND j.claims = d.claims AND j.locked_by = d.locked_by
+RETURNING d.ordinal, j.id, j.destination, j.topic, j.discard_reason, j.superseded_by,
+          -- As in claim.sql: no valid trace context is longer.
+          CASE WHEN octet_length(j.traceparent) <= 512 THEN j.traceparent END AS traceparent,
+          CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate

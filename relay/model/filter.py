@@ -1,0 +1,61 @@
+"""A destination's filter, as `relay.rules.filter_syntax` has read it."""
+
+from dataclasses import dataclass, field
+from decimal import Decimal
+from typing import Literal
+
+#: The names and indexes that lead from the top of a payload to one value.
+Path = tuple[str | int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Exists:
+    """Whether the payload has a value at `path`, null included, is as `wanted`."""
+
+    path: Path
+    wanted: bool
+
+
+@dataclass(frozen=True, slots=True)
+class OneOf:
+    """The value is one of these. Numbers are apart from the `others`, since Python takes `True` for 1."""
+
+    path: Path
+    numbers: frozenset[Decimal]
+    others: frozenset[str | bool | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The value is less or greater than a number, or than a text."""
+
+    path: Path
+    operator: Literal["lt", "lte", "gt", "gte"]
+    bound: Decimal | str
+
+
+@dataclass(frozen=True, slots=True)
+class Prefix:
+    """The value is a text that begins with `start`."""
+
+    path: Path
+    start: str
+
+
+@dataclass(frozen=True, slots=True)
+class Junction:
+    """All, any or none of the `parts` hold."""
+
+    kind: Literal["all", "any", "not"]
+    parts: tuple["Predicate", ...]
+
+
+Predicate = Exists | OneOf | Comparison | Prefix | Junction
+
+
+@dataclass(frozen=True, slots=True)
+class Filter:
+    """`text` is the filter as JSON. Two filters are equal if their texts are."""
+
+    text: str
+    predicate: Predicate = field(compare=False, repr=False)

@@ -1,0 +1,157 @@
+"""Reads a filter from the plain values of YAML or JSON.
+
+    filter = {all: [filter, …]} | {any: [filter, …]} | {not: filter} | {path: PATH, OPERATOR: value, …}
+
+PATH is a singular query of JSONPath (RFC 9535): it has only names and indexes, so it selects at most one value. The
+limits below therefore bound the cost of every filter, whoever writes it and whatever the payload is.
+"""
+
+import json
+import math
+import re
+from decimal import Decimal
+
+from relay.model.filter import Comparison, Exists, Filter, Junction, OneOf, Path, Predicate, Prefix
+
+MOST_TESTS = 100
+MOST_VALUES = 1_000
+MOST_LEVELS = 7
+LONGEST_TEXT = 255
+JUNCTIONS = ("all", "any", "not")
+OPERATORS = ("eq", "in", "lt", "lte", "gt", "gte", "prefix", "exists")
+
+_STEP = re.compile(
+    r"""\.(?P<name>[^\W\d]\w*)|\[(?:(?P<index>0|-?[1-9][0-9]{0,8})|'(?P<single>[^'\\]*)'|(?P<double>"(?:[^"\\]|\\.)*"))]"""
+)
+_EXAMPLE = "{path: $.total, gte: 100}"
+_PATHS = "expected a path such as $.customer.id, $.items[0] or $['content-type']; wildcards and slices are not allowed"
+
+#: The keys and indexes that lead to a part of the filter.
+Place = tuple[str | int, ...]
+
+
+class FilterError(ValueError):
+    """What is wrong with the part of a filter at `place`. The text quotes no value."""
+
+    def __init__(self, place: Place, sentence: str) -> None:
+        super().__init__(sentence)
+        self.place = place
+
+
+def parse_filter(written: object) -> Filter:
+    """Returns the filter. Raises FilterError."""
+    predicate = _Reader().predicate(written, (), level=1)
+    return Filter(json.dumps(written, ensure_ascii=False), predicate)
+
+
+class _Reader:
+    """Counts tests and values while it reads, and stops at the limits."""
+
+    def __init__(self) -> None:
+        self._tests = 0
+        self._values = 0
+
+    def predicate(self, written: object, place: Place, *, level: int) -> Predicate:
+        """Returns the predicate of a filter, or of a part of one."""
+        if not isinstance(written, dict) or not written:
+            raise FilterError(place, f"expected a test such as {_EXAMPLE}, or one of all, any and not")
+        if level > MOST_LEVELS:
+            raise FilterError(place, f"more than {MOST_LEVELS} levels; nest all, any and not less deeply")
+        for key in written:
+            if key not in (*JUNCTIONS, "path", *OPERATORS):
+                known = ", ".join((*JUNCTIONS, "path", *OPERATORS))
+                raise FilterError((*place, str(key)), f"unknown key; the keys here are {known}")
+        kind = next((key for key in written if key in JUNCTIONS), None)
+        if kind is None:
+            return self._tests_of_path(written, place)
+        if len(written) > 1:
+            raise FilterError((*place, kind), "must be the only key of its mapping; list the parts under all")
+        return self._junction(kind, written[kind], (*place, kind), level=level)
+
+    def _junction(self, kind: str, written: object, place: Place, *, level: int) -> Junction:
+        if kind == "not":
+            return Junction("not", (self.predicate(written, place, level=level + 1),))
+        if not isinstance(written, list) or not written:
+            raise FilterError(place, f"expected a list of at least one filter, such as [{_EXAMPLE}]")
+        parts = tuple(self.predicate(each, (*place, index), level=level + 1) for index, each in enumerate(written))
+        return Junction("all" if kind == "all" else "any", parts)
+
+    def _tests_of_path(self, written: dict[str, object], place: Place) -> Predicate:
+        operators = [key for key in written if key != "path"]
+        if "path" not in written:
+            raise FilterError(place, f"has no path; write a test such as {_EXAMPLE}")
+        if not operators:
+            raise FilterError(place, f"has only a path; add one of {', '.join(OPERATORS)}")
+        path = _path(written["path"], (*place, "path"))
+        tests = tuple(self._test(path, key, written[key], (*place, key)) for key in operators)
+        return tests[0] if len(tests) == 1 else Junction("all", tests)
+
+    def _test(self, path: Path, operator: str, operand: object, place: Place) -> Predicate:
+        self._tests += 1
+        if self._tests > MOST_TESTS:
+            raise FilterError(place, f"more than {MOST_TESTS} tests; `in` compares with many values in one test")
+        match operator:
+            case "eq":
+                return _one_of(path, [self._value(operand, place)])
+            case "in" if isinstance(operand, list) and operand:
+                return _one_of(path, [self._value(each, (*place, index)) for index, each in enumerate(operand)])
+            case "in":
+                raise FilterError(place, "expected a list of at least one value, such as [EUR, USD]")
+            case "exists" if isinstance(operand, bool):
+                return Exists(path, operand)
+            case "exists":
+                raise FilterError(place, "expected true or false")
+            case "lt" | "lte" | "gt" | "gte":
+                if isinstance(bound := self._value(operand, place), Decimal | str):
+                    return Comparison(path, operator, bound)
+                raise FilterError(place, "expected a number or text")
+        if isinstance(start := self._value(operand, place), str) and start:
+            return Prefix(path, start)
+        raise FilterError(place, "expected text that is not empty; quote a number")
+
+    def _value(self, written: object, place: Place) -> Decimal | str | bool | None:
+        self._values += 1
+        if self._values > MOST_VALUES:
+            raise FilterError(place, f"more than {MOST_VALUES:,} values in one filter")
+        match written:
+            case None | bool():
+                return written
+            case str() if len(written) <= LONGEST_TEXT:
+                return written
+            case int() if abs(written) < 10**LONGEST_TEXT:
+                return Decimal(written)
+            case float() if math.isfinite(written):
+                # The shortest text of a float is the number that was written: 19.99, and not 19.989999….
+                return Decimal(repr(written))
+        expected = f"text of at most {LONGEST_TEXT} characters, a finite number, true, false or null"
+        raise FilterError(place, f"expected {expected}")
+
+
+def _one_of(path: Path, values: list[Decimal | str | bool | None]) -> OneOf:
+    numbers = frozenset(each for each in values if isinstance(each, Decimal))
+    return OneOf(path, numbers, frozenset(each for each in values if not isinstance(each, Decimal)))
+
+
+def _path(written: object, place: Place) -> Path:
+    if not isinstance(written, str) or not written.startswith("$"):
+        raise FilterError(place, _PATHS)
+    if len(written) > LONGEST_TEXT:
+        raise FilterError(place, f"longer than {LONGEST_TEXT} characters")
+    steps, position = list[str | int](), 1
+    while position < len(written):
+        try:
+            step, position = _step(written, position)
+        except ValueError:
+            raise FilterError(place, f"at character {position + 1}: {_PATHS}") from None
+        steps.append(step)
+    return tuple(steps)
+
+
+def _step(path: str, position: int) -> tuple[str | int, int]:
+    """Returns the name or index at this position, and the position after it. Raises ValueError."""
+    found = _STEP.match(path, position)
+    if found is None:
+        raise ValueError("neither a name nor an index")
+    if found["index"]:
+        return int(found["index"]), found.end()
+    return json.loads(found["double"]) if found["double"] else found["name"] or found["single"], found.end()

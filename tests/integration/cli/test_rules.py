@@ -1,0 +1,143 @@
+"""Operators see which rule has discarded a job, can send it after all, and can try a filter."""
+
+from pathlib import Path
+
+from relay.cli.output import attempt_text
+from relay.database.connection.pool import Database
+from relay.operator.tail import newest
+from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, configure, fail, rows, status_of
+
+ENDED = {"status": "'discarded'", "holds_lane": "false", "finished_at": "'2026-01-02 03:04:05+00'"}
+FILTERED = {**ENDED, "discard_reason": "'filtered'"}
+EXPIRED = {**ENDED, "discard_reason": "'expired'", "expires_at": "'2026-01-02 03:00:00+00'"}
+SUPERSEDED = {**ENDED, "discard_reason": "'superseded'", "superseded_by": "7"}
+BILLING = "topics: [order.paid]"
+
+
+async def test_show_and_list_name_the_rule_and_the_successor(relay: Relay, insert: Insert) -> None:
+    for columns in (EXPIRED, SUPERSEDED, FILTERED, {**EXPIRED, "expires_at": "NULL"}):
+        await insert(key="k", **columns)
+    shown = (await relay("job", "show", "k", "--json")).lines
+    assert [each["why"].removeprefix("discarded at 2026-01-02 03:04:05Z as ").split("; ")[0] for each in shown] == [
+        "expired, since its expires_at was 2026-01-02 03:00:00Z",
+        "superseded by job 7",
+        "filtered, since its payload did not pass the filter of billing",
+        "expired, since it was older than the max_age_s of billing",
+    ]
+    assert (shown[1]["job"]["discard_reason"], shown[1]["job"]["superseded_by"]) == ("superseded", 7)
+    [_, line] = (await relay("job", "list", "--discard-reason", "superseded")).out.splitlines()
+    assert line.startswith("2   discarded: superseded by job 7  billing")
+
+
+async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
+    database: str, insert: Insert, connection: Connection
+) -> None:
+    await fail(connection, await insert(claims="1", attempts="1", **SUPERSEDED), "answered 503")
+    await insert(**ENDED)
+    async with Database(database, name="test") as pool:
+        failed, discarded = sorted(await newest(pool, destination=None, entity_key=None), key=lambda each: each.key)
+    assert failed.key != discarded.key
+    assert "billing job 1 order.paid: " in attempt_text(discarded)
+    assert "discarded as superseded by job 7" in attempt_text(discarded)
+
+
+async def test_a_discarded_job_is_sent_after_all_and_out_of_order_only_by_force(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    ids = [await insert(**FILTERED), await insert(entity_key="e", **FILTERED)]
+    others = [await insert(**EXPIRED), await insert(**ENDED), await insert("search", **FILTERED)]
+    redrive = ("dead", "redrive", "--destination", "billing", "--discard-reason", "filtered", "--yes", "--json")
+    plain = await relay(*redrive)
+    assert (plain.code, plain.json["changed"], plain.json["overtaken"]) == (5, 1, 1)
+    assert (await relay(*redrive, "--force")).code == 0
+    pending = "SELECT id, redrive, revived, discard_reason FROM outbox.job WHERE status = 'pending' ORDER BY id"
+    assert await rows(connection, pending) == [(ids[0], False, True, None), (ids[1], True, True, None)]
+    assert (await relay("dead", "redrive", *map(str, others[:2]), "--yes")).code == 5
+    assert await status_of(connection, *others) == ["pending", "discarded", "discarded"]
+
+
+async def test_an_erased_job_is_not_sent_after_all(relay: Relay, insert: Insert, connection: Connection) -> None:
+    erased, by_an_earlier_release = await insert(**FILTERED), await insert(**FILTERED)
+    assert (await relay("job", "erase", "1", "2", "--yes", "--why", "asked")).code == 0
+    await connection.execute("UPDATE outbox.job SET discard_reason = 'filtered' WHERE id = %s", [by_an_earlier_release])
+    assert (await relay("dead", "redrive", "1", "2", "--yes", "--force")).code == 5
+    assert await status_of(connection, erased, by_an_earlier_release) == ["discarded", "discarded"]
+
+
+async def test_dry_runs_say_how_many_jobs_are_past_their_expiry(relay: Relay, insert: Insert, configured: Path) -> None:
+    configure(configured, BILLING, f"{BILLING}\n    max_age_s: 1h")
+    for status in ({**DEAD, "holds_lane": "false"}, {**DONE, "finished_at": "now()"}):
+        for columns in (
+            {"expires_at": "now()"},
+            {"created_at": "now() - interval '2 h'"},
+            {"expires_at": "'infinity'"},
+        ):
+            await insert(**status, **columns)
+    redrive = await relay("dead", "redrive", "--all", "--dry-run")
+    assert redrive.out == "3 matched: 3 would be redriven (billing 3), 2 of them past their expiry\n"
+    replay = await relay("replay", "--destination", "billing", "--dry-run", "--json")
+    assert (replay.json["jobs"], replay.json["past_expiry"]) == (3, 2)
+    assert "2 jobs past their expiry would be sent too" in replay.err
+
+
+async def test_a_backfill_warns_of_the_jobs_that_it_lacks(relay: Relay, insert: Insert) -> None:
+    await insert(**FILTERED)
+    await insert()
+    await relay("sync")
+    result = await relay("backfill", "search", "--from", "billing")
+    assert (
+        "warning: search lacks 1 past job that billing had discarded as expired, superseded or filtered" in result.err
+    )
+
+
+async def test_a_filter_is_tried_on_recent_jobs_and_changes_nothing(
+    relay: Relay, insert: Insert, connection: Connection, configured: Path
+) -> None:
+    for total in (500, 5, 100, 7):
+        await insert(payload=f'{{"total": {total}}}')
+    await insert(claims="1", body="'<a/>'")
+    await connection.execute("UPDATE outbox.job SET payload = NULL WHERE body IS NOT NULL")
+    await insert("search")
+    large = "{path: $.total, gte: 100}"
+    tried = (await relay("try-filter", "billing", "--filter", large, "--limit", "4", "--json")).json
+    assert (tried["passed"], tried["filtered"], tried["unreadable"]) == ([3], [4, 2], [5])
+    configure(configured, BILLING, f"{BILLING}\n    filter: {large}")
+    assert (await relay("try-filter", "billing")).out.splitlines() == [
+        '5 jobs of billing tried with {"path": "$.total", "gte": 100}',
+        "WOULD BE                JOBS  NEWEST",
+        "sent                    2     3 1",
+        "filtered                2     4 2",
+        "sent, since unreadable  1     5",
+    ]
+    assert set(await status_of(connection, *range(1, 7))) == {"pending"}
+
+
+async def test_a_bad_filter_is_refused_with_its_line(relay: Relay, configured: Path) -> None:
+    tried = await relay("try-filter", "billing", "--filter", "any:\n  - {path: total, gte: 100}")
+    assert (tried.code, tried.err.partition("; ")[0].partition(" such as")[0]) == (
+        2,
+        "relay: --filter:2: any[0].path: expected a path",
+    )
+    configure(configured, BILLING, f"{BILLING}\n    filter:\n      path: $.total\n      above: 100")
+    checked = await relay("check")
+    assert checked.code == 1
+    assert "relay.yaml:8: destinations.billing.filter.above: unknown key" in checked.out
+
+
+async def test_sync_switches_no_rule_on_while_a_replica_of_an_earlier_release_lives(
+    relay: Relay, connection: Connection, configured: Path, replica: str
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at)"
+        " VALUES ('earlier', '0.1.0', now(), '{}', now() + interval '1 h')"
+    )
+    await connection.execute("UPDATE outbox.replica SET seen_at = now() + interval '1 h'")
+    for rule in ("max_age_s: 1h", "latest_only: [a]", "filter: {path: $.a, eq: 1}"):
+        configure(configured, BILLING, f"{BILLING}\n    {rule}")
+        refused = await relay("sync")
+        assert refused.code == 5
+        assert f"billing has {rule.partition(':')[0]}, but replicas of an earlier release run (earlier)" in refused.err
+    assert "replicas of an earlier release run" in (await relay("check")).out
+    assert await rows(connection, "SELECT FROM outbox.destination") == []
+    await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '20 s' WHERE name <> %s", [replica])
+    assert (await relay("sync")).code == 0

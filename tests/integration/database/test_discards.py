@@ -1,0 +1,327 @@
+"""Rules discard claimed jobs by a fenced settle, and waiting jobs under the lock of their lane."""
+
+import math
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from relay.database.connection.pool import Database
+from relay.database.store.discards import Discards, Look
+from relay.database.store.jobs import Store
+from relay.database.store.verdicts import verdicts
+from relay.maintenance.replay import Replayer
+from relay.model.delivery import Job, Settlement
+from relay.model.destination import Destination
+from relay.model.discard import Discard, Discarded, DiscardReason
+from relay.operator.backfill import Backfiller
+from relay.operator.dead_letters import DeadLetters
+from relay.operator.jobs import Jobs as SingleJobs
+from relay.operator.registry import Destinations
+from relay.operator.replays import Replays
+from relay.operator.route import Routed, route
+from relay.operator.selection import Selection
+from relay.pipeline.settle import Settler
+from relay.rules.discard import expiry, may_be_superseded, rejection
+from relay.rules.filter_syntax import parse_filter
+from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, retry
+
+PAST, LATER = sql.SQL("now() - interval '1 s'"), sql.SQL("now() + interval '1 d'")
+OLD = sql.SQL("now() - interval '2 h'")
+UNWANTED = '{"wanted": false}'
+LATEST = Destination("a", "", latest_only=("t",), filter=parse_filter({"not": {"path": "$.wanted", "eq": False}}))
+AGED = Destination("a", "", max_age_s=3_600)
+REASONS = """
+SELECT jsonb_object_agg(id, coalesce(superseded_by::text, discard_reason)) FROM outbox.job WHERE status = 'discarded'
+"""
+
+
+class Rules:
+    """The store of the rules, and the jobs that it has reported."""
+
+    def __init__(self, database: Database, jobs: Jobs) -> None:
+        self.database, self._jobs = database, jobs
+        self.reported: list[Discarded] = []
+        self.discards = Discards(database, on_discarded=self.reported.extend)
+
+    async def scan(self, destination: Destination, *, width: int = 3) -> None:
+        """Scans all waiting jobs, in steps that end inside of lanes."""
+        async for _ in self.discards.scan(destination, width=width):
+            pass
+
+    async def look(self, job: Job, *, width: int = 3) -> Discard | None:
+        """Looks ahead until the claimed job is decided."""
+        from_id = job.id + 1
+        while from_id is not None:
+            [(discard, from_id)] = await self.discards.look_ahead(LATEST, [Look(job, from_id)], width=width)
+        return discard
+
+    async def ended(self) -> dict[int, object]:
+        """Returns for each discarded job its successor, or else its reason."""
+        found = await self._jobs.value(REASONS) or {}
+        return {int(id_): int(why) if why and why.isdecimal() else why for id_, why in found.items()}
+
+
+@pytest.fixture
+async def rules(open_database: Callable[..., Awaitable[Database]], jobs: Jobs) -> Rules:
+    """Applies rules as the relay's role."""
+    return Rules(await open_database("rules"), jobs)
+
+
+def discarded(job: Job, reason: DiscardReason, by: int | None = None, *, chain: bool = False) -> Settlement:
+    """Returns the settlement of a job that a rule discards."""
+    discard = Discard(job.id, job.destination, job.entity_key, reason, by, AGED.max_age_s)
+    return Settlement(job, "discarded", charged=False, chain=chain, discard=discard)
+
+
+async def test_a_claimed_job_is_discarded_without_an_attempt_and_its_lane_goes_on(store: Store, jobs: Jobs) -> None:
+    first, second = await jobs.add_many(2, "e")
+    [job] = await claim(store)
+    settled = await store.settle([discarded(job, "filtered", chain=True)])
+    row = await jobs.row(first)
+    assert (row["status"], row["discard_reason"], row["attempts"], row["holds_lane"]) == (
+        "discarded",
+        "filtered",
+        0,
+        False,
+    )
+    assert await jobs.value("SELECT count(*) FROM outbox.attempt") == 0
+    assert [each.id for each in settled.discarded] == [first]
+    assert [each.id for each in settled.started] == [second]
+
+
+async def test_a_settler_writes_discards_beside_other_outcomes(store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(3)
+    first, second, third = await claim(store)
+    settler = Settler(store, on_settled=lambda *_: None)
+    for settlement in (done(first), discarded(second, "filtered"), retry(third)):
+        settler.put(settlement)
+    await settler.step()
+    assert await jobs.statuses() == ["done", "discarded", "pending"]
+
+
+async def test_the_discard_of_a_lost_claim_changes_nothing(store: Store, other: Store, jobs: Jobs) -> None:
+    id_ = await jobs.add("e")
+    [lost] = await claim(store)
+    await jobs.forget(id_)
+    await claim(other)
+    settled = await store.settle([discarded(lost, "filtered")])
+    assert (settled.tokens, settled.discarded, await jobs.replica(id_)) == (frozenset(), [], "second")
+
+
+async def test_the_databases_clock_decides_whether_a_claimed_job_has_expired(store: Store, jobs: Jobs) -> None:
+    await jobs.add(expires_at=PAST)
+    await jobs.add(created_at=OLD)
+    early = await jobs.add(expires_at=LATER)
+    settled = await store.settle([discarded(job, "expired") for job in await claim(store)])
+    assert await jobs.statuses() == ["discarded", "discarded", "pending"]
+    assert (settled.due, (await jobs.row(early))["attempts"]) == (["a"], 0)
+
+
+async def test_a_claimed_job_is_released_if_its_successor_was_cancelled(store: Store, jobs: Jobs, rules: Rules) -> None:
+    first, second = await jobs.add_many(2, "e")
+    [job] = await claim(store)
+    await SingleJobs(rules.database, actor="ada").cancel(second, None)
+    await store.settle([discarded(job, "superseded", second)])
+    assert await claim_ids(store) == [first]
+
+
+async def test_every_way_to_start_a_job_returns_it_with_its_expiry(store: Store, jobs: Jobs) -> None:
+    for expires_at in (PAST, "-infinity", LATER, "infinity", None):
+        await jobs.add("e", expires_at=expires_at)
+    started, _ = await store.claim_few("a", width=4)
+    await store.settle([done(started[0])])
+    started += await claim(store)
+    for _ in range(3):
+        started += (await store.settle([done(started[-1], chain=True)])).started
+    assert [bool(expiry(job, LATEST, time.monotonic())) for job in started] == [True, True, False, False, False]
+    assert [job.expires_s for job in started[3:]] == [math.inf, math.inf]
+
+
+async def test_an_expired_job_that_waits_is_discarded_and_its_lane_goes_on(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
+    in_backoff, behind_it = await jobs.add("backoff", expires_at=PAST), await jobs.add("backoff")
+    await jobs.add("dead", expires_at=PAST)
+    blocked = await jobs.add("dead", expires_at=PAST)
+    await jobs.add("running", expires_at=PAST)
+    failing, dying, _running = await claim(store)
+    await store.settle([retry(failing), dead(dying, blocks=True)])
+    await Destinations(rules.database).pause("b", "test")
+    paused = await jobs.add(None, "b", expires_at=PAST)
+    scheduled = await jobs.add(run_at=LATER, expires_at=PAST)
+    await jobs.add(run_at=LATER, expires_at=LATER)
+    assert not await rules.discards.check_expiry(width=100)
+    assert await rules.ended() == dict.fromkeys([in_backoff, blocked, paused, scheduled], "expired")
+    assert {each.id for each in rules.reported} == set(await rules.ended())
+    assert await claim_ids(store) == [behind_it]
+
+
+async def test_a_job_that_ran_when_it_expired_is_checked_again(store: Store, jobs: Jobs, rules: Rules) -> None:
+    id_ = await jobs.add(expires_at=PAST)
+    [job] = await claim(store)
+    await rules.discards.check_expiry(width=100)
+    await store.settle([retry(job, 3_600)])
+    await jobs.connection.execute("UPDATE outbox.expiry SET check_at = check_at - interval '30 s'")
+    await rules.discards.check_expiry(width=100)
+    assert await rules.ended() == {id_: "expired"}
+
+
+async def test_a_distant_expiry_is_forgotten_within_an_hour_of_the_delivery(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
+    await jobs.add(expires_at="infinity")
+    await store.settle([done(job) for job in await claim(store)])
+    waiting = await jobs.add(expires_at=LATER)
+    await jobs.connection.execute("UPDATE outbox.expiry SET check_at = check_at - interval '1 h'")
+    await rules.discards.check_expiry(width=100)
+    assert await jobs.value("SELECT array_agg(job_id) FROM outbox.expiry") == [waiting]
+    assert await rules.ended() == {}
+
+
+async def test_max_age_discards_every_waiting_job_of_its_destination(store: Store, jobs: Jobs, rules: Rules) -> None:
+    in_backoff, behind_it = await jobs.add("e", created_at=OLD), await jobs.add("e")
+    await store.settle([retry(job) for job in await claim(store)])
+    old = [*await jobs.add_many(4, "f", created_at=OLD), *await jobs.add_many(4, created_at=OLD, priority=2)]
+    await jobs.add_many(4, priority=0, run_at="10000-01-01")
+    await jobs.add(created_at=OLD, run_at=LATER, scheduled_at=LATER)
+    await jobs.add(None, "b", created_at=OLD)
+    await rules.scan(AGED)
+    assert await rules.ended() == dict.fromkeys([in_backoff, *old], "expired")
+    assert await claim_ids(store) == [behind_it]
+
+
+@pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
+async def test_a_look_ahead_leaves_one_version_however_long_the_lane(store: Store, jobs: Jobs, rules: Rules) -> None:
+    *outdated, newest = await jobs.add_many(20, "e")
+    after = [await jobs.add("e", topic="note"), await jobs.add("e")]
+    [job] = await claim(store)
+    assert await rules.look(job) == Discard(job.id, "a", "e", "superseded", newest)
+    assert set(await rules.ended()) == set(outdated[1:])
+    assert await jobs.statuses(job.id, newest, *after) == ["running", "blocked", "blocked", "blocked"]
+
+
+async def test_a_version_that_fails_the_filter_supersedes_none(store: Store, jobs: Jobs, rules: Rules) -> None:
+    await jobs.add("e")
+    wanted = await jobs.add("e")
+    unwanted = await jobs.add_many(7, "e", payload=UNWANTED)
+    [job] = await claim(store)
+    assert (await rules.look(job, width=4)).superseded_by == wanted
+    assert await rules.ended() == dict.fromkeys(unwanted, "filtered")
+
+
+@pytest.mark.parametrize("successor", [{"run_at": LATER}, {"expires_at": LATER}, {"topic": "note"}], ids=list)
+async def test_a_claimed_job_is_sent_if_the_next_cannot_stand_for_it(
+    store: Store, jobs: Jobs, rules: Rules, successor: dict[str, object]
+) -> None:
+    await jobs.add("e")
+    await jobs.add("e", **successor)
+    [job] = await claim(store)
+    assert await rules.look(job) is None
+
+
+async def test_a_scan_supersedes_waiting_jobs_but_none_that_runs_or_has_no_entity(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
+    in_backoff, newer = await jobs.add_many(2, "backoff")
+    _running, outdated, newest = await jobs.add_many(3, "running")
+    await store.settle([retry(job) for job in await claim(store) if job.id == in_backoff])
+    await jobs.add_many(2, run_at=LATER)
+    await rules.scan(LATEST)
+    assert await rules.ended() == {in_backoff: newer, outdated: newest}
+    assert await claim_ids(store) == [newer]
+
+
+async def test_a_scan_leaves_a_lane_its_place_among_the_due_jobs(jobs: Jobs, rules: Rules) -> None:
+    first, second, third = await jobs.add_many(3, "e")
+    await rules.scan(LATEST, width=100)
+    assert await rules.ended() == {second: third}
+    await Destinations(rules.database).pause("a", "test")
+    await rules.scan(LATEST, width=100)
+    assert await rules.ended() == {first: third, second: third}
+
+
+async def test_a_locked_job_keeps_no_other_from_expiring(database: str, jobs: Jobs, rules: Rules) -> None:
+    locked, free = await jobs.add("e", expires_at=PAST), await jobs.add("f", expires_at=PAST)
+    async with await psycopg.AsyncConnection.connect(database) as person:
+        await person.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
+        await rules.discards.check_expiry(width=100)
+    assert await rules.ended() == {free: "expired"}
+    assert await jobs.value("SELECT count(*) FROM outbox.expiry WHERE job_id = %s", locked) == 1
+
+
+async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Store, jobs: Jobs, rules: Rules) -> None:
+    both = replace(LATEST, max_age_s=AGED.max_age_s)
+    ids = [await jobs.add(key, expires_at=PAST, created_at=OLD, payload=UNWANTED) for key in ("dead", "done")]
+    dying, delivered = await claim(store)
+    await store.settle([dead(dying, blocks=True), done(delivered)])
+    newer = [await jobs.add(key) for key in ("dead", "done")]
+    await Destinations(rules.database).pause("a", "test")
+
+    await DeadLetters(rules.database, actor="ada").redrive(Selection(ids=(dying.id,)))
+    replays, selection = Replays(rules.database), Selection(destination="a")
+    await replays.start(await replays.plan(selection), selection, rate_per_s=1_000, why=None)
+    replayer = Replayer(rules.database)
+    while await jobs.statuses(delivered.id) == ["done"]:
+        await replayer.step()
+    await rules.discards.check_expiry(width=100)
+    await rules.scan(both)
+    assert await jobs.statuses(*ids, *newer) == ["pending"] * 4
+
+    await Destinations(rules.database).resume("a")
+    await jobs.change(delivered.id, "run_at = now()")
+    claimed = await claim(store)
+    assert [job.id for job in claimed] == ids
+    assert not any(expiry(j, both, math.inf) or rejection(j, both) or may_be_superseded(j, both) for j in claimed)
+
+
+async def test_payloads_are_read_a_few_at_a_time(jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("relay.database.store.verdicts._BYTES_AT_ONCE", 1)
+    ids = [await jobs.add(), 404, await jobs.add(payload=UNWANTED), await jobs.add(body=b"x", content_type="a/b")]
+    assert list((await verdicts(rules.database, LATEST.filter, ids)).values()) == [True, None, False, None]
+
+
+async def test_routed_copies_keep_the_expiry_and_expire(jobs: Jobs, rules: Rules) -> None:
+    await jobs.add(None, None, expires_at=PAST)
+    await rules.discards.check_expiry(width=100)
+    assert await jobs.statuses() == ["unrouted"]
+    subscribers = [Destination(name, "", topics=("t",)) for name in "ab"]
+    await Destinations(rules.database).sync(subscribers, generation=0, retire=[])
+    await route(rules.database, Routed(dry_run=False), actor="ada", topic=None, why=None)
+    await jobs.connection.execute("SELECT outbox.enqueue_ordered('t', 'e', '{}', expires_at => '2020-01-01')")
+    await rules.discards.check_expiry(width=100)
+    assert await rules.ended() == dict.fromkeys([1, 2, 3, 4], "expired")
+
+
+@pytest.mark.parametrize("registered", [False, True], ids=["a new destination", "a merge"])
+async def test_a_backfill_keeps_the_expiry_and_counts_what_a_rule_had_discarded(
+    jobs: Jobs, rules: Rules, *, registered: bool
+) -> None:
+    registry, new = Destinations(rules.database), Destination("new", "", topics=("t",))
+    await registry.sync([Destination("a", "", topics=("t",))], generation=0, retire=[])
+    await jobs.add("e", expires_at=PAST)
+    await jobs.add("e", expires_at=PAST, topic="unsubscribed")
+    await jobs.add("e", expires_at="2222-02-02Z")
+    await SingleJobs(rules.database, actor="ada").cancel(await jobs.add("e"), None)
+    await rules.discards.check_expiry(width=100)
+    if registered:
+        await registry.sync([new], generation=0, retire=[])
+    backfiller = Backfiller(rules.database, actor="ada", tell=lambda _: None)
+    ended = await backfiller.run(new, Selection(destination="a"), generation=0, why=None)
+    assert (ended.copied, ended.lacking) == (1, 1)
+    assert await jobs.value("SELECT expires_at = '2222-02-02Z' FROM outbox.job WHERE destination = 'new'")
+
+
+async def test_the_jobs_of_a_destination_stay_while_it_is_backfilled(jobs: Jobs, rules: Rules) -> None:
+    id_ = await jobs.add("e", created_at=OLD)
+    await jobs.connection.execute(
+        "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('a', 'm', 0, 0)"
+    )
+    await rules.scan(AGED)
+    assert await rules.ended() == {}
+    await jobs.connection.execute("UPDATE outbox.backfill SET ended_at = now()")
+    await rules.scan(AGED)
+    assert await rules.ended() == {id_: "expired"}

@@ -1,0 +1,35 @@
+"""The migration that adds `expires_at` replaces outbox.enqueue_ordered under the feet of its callers."""
+
+import asyncio
+
+import psycopg
+
+import outbox_producer
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.database.schema.upgrade import script
+from tests.integration.schema.rows import connected, value
+from tests.support.table import until
+
+[BEFORE] = [each.version - 1 for each in migrations() if each.name.endswith("_discard_rules")]
+ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'shop')"
+
+
+async def test_callers_keep_their_grants_and_their_calls(new_database: str) -> None:
+    await migrate(new_database, migrations()[:BEFORE])
+    async with connected(new_database) as producer, connected(new_database) as watcher:
+        # The package of today works before the migration too.
+        await producer.execute(*outbox_producer.psycopg(outbox_producer.Job("t", "{}")))
+        await producer.execute("GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO pg_monitor WITH GRANT OPTION")
+        await producer.execute("SET ROLE outbox_producer")
+        await producer.execute(ENQUEUE, prepare=True)
+        async with await psycopg.AsyncConnection.connect(new_database) as migration:
+            await migration.execute(script(BEFORE).encode())
+            call = asyncio.create_task(producer.execute(ENQUEUE, prepare=True))
+            await until(watcher, "SELECT cardinality(pg_blocking_pids(%s)) > 0", producer.info.backend_pid)
+        await call
+        await producer.execute(ENQUEUE, prepare=True)
+        assert await value(watcher, "SELECT count(*) FROM outbox.job") == 4
+        may = "SELECT has_function_privilege(%s, 'outbox.enqueue_ordered'::regproc, %s)"
+        assert await value(watcher, may, "pg_monitor", "EXECUTE WITH GRANT OPTION")
+        assert not await value(watcher, may, "outbox_reader", "EXECUTE")

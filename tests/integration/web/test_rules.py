@@ -1,0 +1,54 @@
+"""The dashboard and the API say which rule has discarded a job, and send it after all."""
+
+from dataclasses import replace
+
+import httpx
+import pytest
+
+from relay.rules.filter_syntax import parse_filter
+from relay.web.admin.guard import FORM_TOKEN
+from tests.conftest import Connection
+from tests.integration.web.site import TOKENS, Site, form_token
+from tests.support.table import value
+
+BY = 'superseded by <a href="/admin/jobs/7">job 7</a>'
+
+
+@pytest.fixture(autouse=True)
+async def _discarded(connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, finished_at, discard_reason,"
+        " superseded_by, expires_at)"
+        " VALUES ('billing', 't', '{}', 'discarded', false, now(), 'superseded', 7, NULL),"
+        "        ('billing', 't', '{}', 'discarded', false, now(), 'expired', NULL, now());"
+        "INSERT INTO outbox.destination (name) VALUES ('billing');"
+        "INSERT INTO outbox.traffic (step, at, destination, superseded) VALUES ('minute', now(), 'billing', 1200)"
+    )
+
+
+async def test_the_pages_name_the_rule_and_the_successor(dashboard: Site, viewer: httpx.AsyncClient) -> None:
+    hostile = parse_filter({"path": "$.a", "eq": "<script>"})
+    dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], filter=hostile)
+    assert BY in (await viewer.get("/admin/jobs/1")).text
+    listed = (await viewer.get("/admin/jobs?discard_reason=superseded")).text
+    assert BY in listed
+    assert 'href="/admin/jobs/2"' not in listed
+    assert "discarded as superseded by job 7" in (await viewer.get("/admin/attempts")).text
+    destination = (await viewer.get("/admin/destinations/billing")).text
+    assert ">1,200 superseded</a>" in destination
+    assert "&lt;script&gt;" in destination
+
+
+async def test_the_api_lists_jobs_by_their_rule(dashboard: Site) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        [job] = (await program.get("/admin/api/v1/jobs?discard_reason=superseded")).json()["jobs"]
+        assert (await program.get("/admin/api/v1/jobs?discard_reason=late")).status_code == 400
+    assert (job["id"], job["discard_reason"], job["superseded_by"]) == (1, "superseded", 7)
+
+
+async def test_an_expired_job_is_sent_after_all_from_its_page(admin: httpx.AsyncClient, connection: Connection) -> None:
+    assert 'href="/admin/dead/redrive?id=2">Send after all' in (await admin.get("/admin/jobs/2")).text
+    preview = await admin.get("/admin/dead/redrive?id=2")
+    assert "1 job would be redriven (billing 1), 1 of them past their expiry" in preview.text
+    await admin.post("/admin/dead/redrive", data={FORM_TOKEN: form_token(preview), "ids": "2"})
+    assert await value(connection, "SELECT status FROM outbox.job WHERE id = 2") == "pending"

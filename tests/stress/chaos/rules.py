@@ -1,0 +1,56 @@
+"""A destination with all three rules, jobs for it, and what must hold of the jobs that the rules discard."""
+
+import json
+import random
+from collections.abc import Sequence
+from pathlib import Path
+
+from psycopg import AsyncConnection
+
+NAME = "rules"
+MAX_AGE_S = 8
+#: wrongly_unsent.sql knows these settings, and shares no code with the relay.
+SETTINGS = {"latest_only": ["state"], "filter": {"path": "$.wanted", "eq": True}}
+
+_ENQUEUE = b"SELECT outbox.enqueue_ordered(%s, %s, %s::json, expires_at => now() + %s::float8 * interval '1 s')"
+_ENTITIES = [f"state-{n}" for n in range(6)]
+# The newest state of each entity that passes the filter, if a rule other than expiry has ended it.
+_LAST_STATES_SKIPPED = b"""
+SELECT id
+  FROM (SELECT DISTINCT ON (entity_key) id, discard_reason
+          FROM outbox.job
+         WHERE destination = 'rules' AND topic = 'state' AND entity_key IS NOT NULL AND payload ->> 'wanted' = 'true'
+         ORDER BY entity_key, id DESC) last
+ WHERE discard_reason <> 'expired'
+"""
+_NEVER_TO_BE_SENT = b"""
+SELECT id FROM outbox.job WHERE (payload ->> 'wanted' = 'false' OR expires_at <= created_at) AND revived IS NULL
+"""
+
+
+async def insert(connection: AsyncConnection, rng: random.Random) -> None:
+    """Inserts some jobs of one entity, or of none. Some have expired already, and some do so within seconds."""
+    entity = rng.choice([*_ENTITIES, None])
+    for _ in range(rng.choice((1, 1, 2, 5))):
+        payload = json.dumps({"wanted": rng.random() < 0.8, "poison": rng.random() < 0.01})
+        expires_in_s = rng.choice((None, None, None, None, -1.0, 0.2, 3.0))
+        await connection.execute(
+            _ENQUEUE, (rng.choice(("state", "state", "state", "note")), entity, payload, expires_in_s)
+        )
+
+
+async def wrongly_unsent(connection: AsyncConnection, ruled: Sequence[str], max_age_s: float) -> list[tuple[str, str]]:
+    """Returns the destination and a sentence for each job that a rule has discarded without applying."""
+    statement = Path(__file__).with_name("wrongly_unsent.sql").read_bytes()
+    found = await connection.execute(statement, {"ruled": list(ruled), "max_age_s": max_age_s})
+    return [(name, f"job {id_} of {name} was wrongly discarded as {why}") for id_, name, why in await found.fetchall()]
+
+
+async def last_states_skipped(connection: AsyncConnection) -> list[int]:
+    """Returns the jobs with an entity's last state that were superseded or filtered."""
+    return [id_ for (id_,) in await (await connection.execute(_LAST_STATES_SKIPPED)).fetchall()]
+
+
+async def never_to_be_sent(connection: AsyncConnection) -> set[int]:
+    """Returns the jobs that the filter rejects, or that had expired when they were inserted."""
+    return {id_ for (id_,) in await (await connection.execute(_NEVER_TO_BE_SENT)).fetchall()}

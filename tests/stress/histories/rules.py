@@ -1,0 +1,66 @@
+"""The three rules in a history: jobs to which they apply, and the replica's own code that applies them."""
+
+import json
+import random
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+
+from psycopg import AsyncConnection
+
+from relay.database.connection.pool import Database
+from relay.database.store.discards import Discards, Look
+from relay.model.delivery import Settlement
+from relay.model.destination import Destination
+from relay.model.discard import Discarded
+from relay.rules.discard import expiry, may_be_superseded, rejection
+from relay.rules.filter_syntax import parse_filter
+from tests.stress.chaos.rules import SETTINGS
+
+MAX_AGE_S = 86_400
+# No job expires during a history, so that a seed repeats it: a job has expired at its insert, or has an hour.
+_INSERT = b"""
+INSERT INTO outbox.job (destination, entity_key, priority, topic, payload, expires_at, created_at)
+VALUES (%s, %s, %s, %s, %s::json, now() + %s::integer * interval '1 h', now() - %s::integer * interval '1 d')
+"""
+
+
+def with_rules(destination: Destination) -> Destination:
+    """Returns the destination with the rules that the oracle knows."""
+    latest_only, payload_filter = tuple(SETTINGS["latest_only"]), parse_filter(SETTINGS["filter"])
+    return replace(destination, max_age_s=MAX_AGE_S, latest_only=latest_only, filter=payload_filter)
+
+
+async def insert(connection: AsyncConnection, place: tuple[str, str, int], rng: random.Random) -> None:
+    """Inserts one or two jobs with this destination, entity key and priority."""
+    for _ in range(rng.choice([1, 2])):
+        topic, payload = rng.choice(["state"] * 4 + ["note"]), json.dumps({"wanted": rng.random() < 0.85})
+        hours, days_old = rng.choice([None] * 7 + [-1, 1, 2]), rng.choice([0] * 15 + [2])
+        await connection.execute(_INSERT, (*place, topic, payload, hours, days_old))
+
+
+class Rules:
+    """Applies the rules of a destination on one connection, and counts the discarded jobs by reason."""
+
+    def __init__(self, database: Database, destination: Destination, tally: Counter[str]) -> None:
+        self._discards = Discards(database, on_discarded=self._count)
+        self._destination = destination
+        self._tally = tally
+
+    def _count(self, jobs: Sequence[Discarded]) -> None:
+        self._tally.update(job.discard_reason for job in jobs)
+
+    async def applied(self, outcome: Settlement) -> Settlement:
+        """Returns the discard of a claimed job in place of its outcome, if a rule applies."""
+        job, destination = outcome.job, self._destination
+        discard = expiry(job, destination, time.monotonic()) or rejection(job, destination)
+        if discard is None and may_be_superseded(job, destination):
+            [(discard, _)] = await self._discards.look_ahead(destination, [Look(job, job.id + 1)], width=100)
+        return Settlement(job, "discarded", charged=False, chain=outcome.chain, discard=discard) if discard else outcome
+
+    async def sweep(self, width: int) -> None:
+        """Applies the rules to the waiting jobs, `width` of them at a time."""
+        await self._discards.check_expiry(width=100)
+        async for _ in self._discards.scan(self._destination, width=width):
+            pass

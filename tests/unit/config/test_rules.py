@@ -1,0 +1,41 @@
+"""The settings that discard jobs."""
+
+from relay.config.changes import Configuration, difference
+from relay.rules.discard import rules_of
+from relay.rules.filters import evaluate
+from tests.support.pages import snippet
+from tests.unit.config.conftest import Load, Refused
+
+SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: false\n"
+
+
+def test_all_three_rules_are_off_unless_asked_for(loaded: Load) -> None:
+    [shop] = loaded(SHOP).resolved_destinations()
+    assert rules_of(shop) == []
+
+
+def test_the_example_of_the_page_is_valid(loaded: Load) -> None:
+    [shop] = loaded(
+        snippet("docs/operate/rules.md", "rules"), SHOP_SECRET="whsec_" + "QUJD" * 8
+    ).resolved_destinations()
+    assert (shop.max_age_s, shop.latest_only) == (86_400, ("price.changed",))
+    payloads = (b'{"total": "100.00", "currency": "EUR"}', b'{"total": "99.99", "currency": "EUR"}', b'{"price": 1}')
+    assert [evaluate(shop.filter, each) for each in payloads] == [True, False, True]
+
+
+def test_a_bad_filter_is_refused_with_its_line(refused: Refused) -> None:
+    [line] = refused(
+        f"{SHOP}    filter:\n      all:\n        - {{path: $.a, eq: 1}}\n        - path: $.b\n          gt: []\n"
+    )
+    assert line.startswith("relay.yaml:9: destinations.shop.filter.all[1].gt: expected text of at most 255")
+
+
+def test_a_secret_is_no_value_of_a_filter(refused: Refused) -> None:
+    [line] = refused(f"{SHOP}    filter: {{path: $.a, eq: {{env: S}}}}\n")
+    assert line.startswith("relay.yaml:5: destinations.shop.filter.eq: expected text")
+
+
+def test_a_reload_names_a_changed_filter_as_one_key(loaded: Load) -> None:
+    settings = [loaded(f"{SHOP}    filter: {{path: $.a, eq: {value}}}\n") for value in ("1", "true")]
+    old, new = (Configuration(each, each.resolved_destinations()) for each in settings)
+    assert difference(old, new) == ["destinations.shop.filter"]
