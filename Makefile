@@ -93,7 +93,7 @@ bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK
 nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) matrix versions package-test sample pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
-	$(MAKE) cluster
+	$(MAKE) cluster model
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) histories COUNT=2000
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
@@ -158,8 +158,8 @@ chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED
 histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1
 	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
-model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc)
-	@sh tests/stress/spin/check.sh
+model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc); QUICK=1
+	@sh tests/stress/spin/check.sh $(if $(QUICK),--quick)
 
 fuzz: $(READY) ## try CASES=6000 of hostile rows, configuration, responses, requests and arguments; SEED= JSON=1
 	@$(BIN)/python -m tests.stress.fuzz --cases $(CASES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)

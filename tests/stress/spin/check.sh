@@ -1,5 +1,6 @@
 #!/bin/sh
 # Checks every state of the lane protocol's model, and that each broken variant is rejected.
+# With --quick, it leaves out the long searches that add a fault or an operator to the correct protocol.
 set -eu
 folder=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
@@ -10,7 +11,9 @@ check() { # name, expected fault (`nothing`, or the start of pan's message), opt
     name=$1 expected=$2
     shift 2
     spin -a "$@" "$folder/lane.pml" >/dev/null
-    cc -O2 -w -DCOLLAPSE -DSAFETY -o pan pan.c
+    # A broken variant is rejected in less time than the optimiser takes.
+    [ "$expected" = nothing ] && level=2 || level=0
+    cc -O$level -w -DCOLLAPSE -DSAFETY -o pan pan.c
     ./pan -m200000 -w24 >result 2>&1 || true
     errors=$(sed -n 's/.*errors: \([0-9]*\).*/\1/p' result)
     found=$(sed -n 's/^pan:1: //p' result | cut -c1-100)
@@ -28,13 +31,15 @@ check() { # name, expected fault (`nothing`, or the start of pan's message), opt
 }
 
 check 'late commits' nothing
-check 'late commits and a failed attempt' nothing -DFAILS=1
-check 'late commits and a killed relay' nothing -DKILLS=1
-check 'late commits and a lease that expires under a live relay' nothing -DEXPIRIES=1
-check 'late commits and a discarded dead job' nothing -DDISCARD
-check 'late commits and a cancelled job' nothing -DCANCEL
-check 'two crashes of the database' nothing -DCRASHES=2
-check 'two crashes that lose claims of jobs without an entity key' nothing -DCRASHES=2 -DASYNCHRONOUS -DUNORDERED
+if [ "${1:-}" != --quick ]; then
+    check 'late commits and a failed attempt' nothing -DFAILS=1
+    check 'late commits and a killed relay' nothing -DKILLS=1
+    check 'late commits and a lease that expires under a live relay' nothing -DEXPIRIES=1
+    check 'late commits and a discarded dead job' nothing -DDISCARD
+    check 'late commits and a cancelled job' nothing -DCANCEL
+    check 'two crashes of the database' nothing -DCRASHES=2
+    check 'two crashes that lose claims of jobs without an entity key' nothing -DCRASHES=2 -DASYNCHRONOUS -DUNORDERED
+fi
 check 'second statement in the first snapshot' 'invalid end state' -DONE_SNAPSHOT
 check "claim without the holder's lock" 'invalid end state' -DNO_HOLDER_LOCK
 check 'claim of a holder that has stopped running' 'assertion violated (((holder<3)' -DSTALE_HOLDER -DFAILS=1

@@ -1,0 +1,40 @@
+"""The oracle of the chaos run and the forced histories finds a job that was discarded although no rule applied."""
+
+from pathlib import Path
+
+import psycopg
+
+from tests.stress.chaos import rules
+
+JOBS = b"""
+INSERT INTO outbox.job (destination, entity_key, topic, payload, expires_at)
+VALUES ('rules', 'e', 'state', '{"wanted": true}', now() + interval '1 day'),
+       ('rules', 'e', 'state', '{"wanted": true}', NULL),
+       ('rules', 'e', 'state', '{"wanted": true}', NULL),
+       ('rules', 'e', 'note', '{"wanted": true}', NULL),
+       ('rules', 'e', 'state', '{"wanted": true}', NULL),
+       ('rules', 'e', 'state', '{"wanted": true}', NULL),
+       ('rules', 'e', 'state', '{"wanted": false}', NULL),
+       ('rules', 'e', 'note', '{"wanted": true}', '2020-01-01')
+"""
+DISCARD = b"""
+UPDATE outbox.job
+   SET status = 'discarded', holds_lane = false, finished_at = now(), discard_reason = %s, superseded_by = %s
+ WHERE id = %s
+"""
+# The reason, the successor, and the job.
+WRONG = [("expired", None, 1), ("filtered", None, 2), ("superseded", 5, 3)]
+RIGHT = [("superseded", 6, 5), ("filtered", None, 7), ("expired", None, 8)]
+
+
+async def test_exactly_the_wrong_discards_are_found(postgres, template):
+    dsn = postgres.create_database("discard_oracle", template=template)
+    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+        await connection.execute(Path(rules.__file__).with_name("history.sql").read_bytes())
+        await connection.execute(JOBS)
+        for discard in WRONG + RIGHT:
+            await connection.execute(DISCARD, discard)
+        found = await rules.wrongly_unsent(connection, [rules.NAME], max_age_s=86_400 * 7)
+    assert sorted(sentence for _, sentence in found) == [
+        f"job {id_} of rules was wrongly discarded as {reason}" for reason, _, id_ in WRONG
+    ]
