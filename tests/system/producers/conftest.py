@@ -6,10 +6,11 @@ from psycopg.conninfo import make_conninfo
 
 from tests.support.postgres import Postgres
 
+# Roles belong to the whole server, and other tests create the role `shop` of the pages.
 SHOP = b"""
-CREATE ROLE shop LOGIN IN ROLE outbox_producer;
+CREATE ROLE shop_app LOGIN IN ROLE outbox_producer;
 ALTER DATABASE shop SET search_path = shop;
-CREATE SCHEMA shop AUTHORIZATION shop;
+CREATE SCHEMA shop AUTHORIZATION shop_app;
 INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.*}'), ('search', '{order.*}');
 INSERT INTO outbox.destination (name, topics) VALUES ('mail', '{customer.*}');
 
@@ -32,8 +33,8 @@ CREATE TRIGGER aa_assert_locked BEFORE INSERT ON outbox.job FOR EACH ROW EXECUTE
 -- Makes COMMIT fail after every statement has succeeded.
 CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN RAISE EXCEPTION 'order 13 is refused at COMMIT'; END $$;
-GRANT USAGE ON SCHEMA public TO shop;
-SET ROLE shop;
+GRANT USAGE ON SCHEMA public TO shop_app;
+SET ROLE shop_app;
 CREATE TABLE shop.orders (id bigint PRIMARY KEY, status text NOT NULL);
 CREATE CONSTRAINT TRIGGER refuse AFTER UPDATE ON shop.orders DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW WHEN (NEW.id = 13) EXECUTE FUNCTION public.refuse();
@@ -69,5 +70,5 @@ def shop_owner(_shop: str) -> str:
 
 @pytest.fixture
 def shop(shop_owner: str) -> str:
-    """The DSN of the user `shop`, in a database with two new orders and no jobs."""
-    return make_conninfo(shop_owner, user="shop")
+    """The DSN of the user `shop_app`, in a database with two new orders and no jobs."""
+    return make_conninfo(shop_owner, user="shop_app")

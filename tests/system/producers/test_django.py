@@ -28,7 +28,7 @@ def fresh(postgres: Postgres) -> str:
 
 @pytest.fixture(scope="module", autouse=True)
 def _configured(_shop: str, fresh: str) -> None:
-    settings.configure(DATABASES={"default": database(_shop) | {"USER": "shop"}, "fresh": database(fresh)})
+    settings.configure(DATABASES={"default": database(_shop) | {"USER": "shop_app"}, "fresh": database(fresh)})
     django.setup()
 
 
