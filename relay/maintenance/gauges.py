@@ -16,8 +16,15 @@ from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.database.store.rows import as_jsonb
 from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
-from relay.model.marks import Mark, Unfinished
-from relay.operator.status import DestinationStatus, WaitingLane, counted_destinations, lanes_to_read, share
+from relay.model.marks import Listing, Mark
+from relay.operator.status import (
+    DestinationStatus,
+    WaitingLane,
+    counted_destinations,
+    lanes_to_read,
+    share,
+    what_to_count,
+)
 from relay.operator.vacuum import vacuum_holder
 from relay.rules.cooldown import Cooldown
 from relay.rules.marks import DEAD_ROWS
@@ -131,8 +138,8 @@ class Sampler:
         """Returns a new sample, and its mark if vacuum is held back."""
         [vacuum] = await transaction.fetch("vacuum", {})
         held_back = vacuum.lasting and vacuum.dead_rows >= DEAD_ROWS
-        mark, jobs = await self._marker.move(transaction, last) if held_back else (None, None)
-        return [*await _of_jobs(transaction, jobs), *_of_vacuum(vacuum, marked=held_back)], mark
+        mark, listing = await self._marker.move(transaction, last) if held_back else (None, None)
+        return [*await _of_jobs(transaction, listing), *_of_vacuum(vacuum, marked=held_back)], mark
 
     def _report_clock(self) -> None:
         """Logs once when this machine's clock and the database's differ, and once when they agree again."""
@@ -148,17 +155,17 @@ def cap_of_each(registered: int) -> int:
     return min(CAP, share(CAP_OF_ALL, registered, least=CAP_AT_LEAST))
 
 
-async def _of_jobs(transaction: Transaction, jobs: Sequence[Unfinished] | None) -> list[Gauge]:
+async def _of_jobs(transaction: Transaction, listing: Listing | None) -> list[Gauge]:
     """Returns the gauges of jobs and lanes, without those that are 0: thousands of destinations may have no jobs.
 
-    `jobs` are all unfinished jobs, if a mark has given them.
+    `listing` has the unfinished jobs, if a mark has given them.
     """
     [(registered, compared)] = await transaction.fetch("sample_scope", {})
     cap = cap_of_each(registered)
-    rows = await transaction.fetch("status", {"cap": cap, "running": False, "marked": jobs is not None})
-    status = counted_destinations(rows, jobs, cap=cap)
+    rows = await transaction.fetch("status", what_to_count(listing, cap=cap, running=False))
+    status = counted_destinations(rows, listing, cap=cap)
     names = [each.name for each in status]
-    some = {**lanes_to_read(names, jobs, LANES), "show": None, "cap": BEHIND, "retired": False}
+    some = {**lanes_to_read(names, listing, LANES), "show": None, "cap": BEHIND, "retired": False}
     lanes = [row.into(WaitingLane) for row in await transaction.fetch("lanes", some)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
     disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])

@@ -10,7 +10,7 @@ from relay.database.store.jobs import Store
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token
 from relay.model.destination import Destination
-from relay.model.marks import Unfinished
+from relay.model.marks import Listing
 from relay.rules import unfinished
 from relay.rules.cooldown import Cooldown
 from relay.telemetry import event
@@ -24,13 +24,15 @@ _RECLAIMED_AT_ONCE = 200
 # For one destination. Found leases are kept in memory until their jobs are reclaimed.
 _FOUND_AT_ONCE = 1000
 _LANES_AT_ONCE = 1000
+# While a mark has only the oldest jobs, the index of running jobs is read too, with pauses so many times as long.
+_FULL_PASS_FACTOR = 20
 
 
 class Sweeper:
     """Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time.
 
     It reads `destinations` and `retention` in each step, since a reload may change them. While vacuum is held back,
-    `from_mark` returns all unfinished jobs, so that no step reads dead index entries. Otherwise it returns None.
+    `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
     """
 
     def __init__(
@@ -39,7 +41,7 @@ class Sweeper:
         destinations: Mapping[str, Destination],
         retention: Callable[[], RetentionSection],
         *,
-        from_mark: Callable[[], Awaitable[Sequence[Unfinished] | None]],
+        from_mark: Callable[[], Awaitable[Listing | None]],
         wake: Callable[[str], None],
         on_reclaimed: Callable[[Sequence[Reclaimed]], None],
         rng: random.Random,
@@ -60,6 +62,7 @@ class Sweeper:
         # Whether the last step could not read the leases.
         self._failed = False
         self._cooldown = Cooldown()
+        self._next_pass_s = 0.0
 
     async def reclaim(self) -> float:
         """Reclaims jobs whose lease was expired, and their row not locked, in two steps at least 2 s apart.
@@ -109,14 +112,26 @@ class Sweeper:
         return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
 
     async def _expired_leases(self) -> tuple[list[Token], float]:
-        if (jobs := await self._from_mark()) is None:
+        if (listing := await self._from_mark()) is None:
             return await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
-        return await self._store.still_expired(unfinished.expired(jobs, self._destinations, limit=_FOUND_AT_ONCE)), 0.0
+        if not listing.complete and time.monotonic() >= self._next_pass_s:
+            return await self._full_pass()
+        # A full pass may have found leases that the listing does not have. They need their second look too.
+        ids = {id_ for id_, _, _ in self._expired_s}
+        ids.update(unfinished.expired(listing.jobs, self._destinations, limit=_FOUND_AT_ONCE))
+        return await self._store.still_expired(sorted(ids)), 0.0
+
+    async def _full_pass(self) -> tuple[list[Token], float]:
+        began_s = time.monotonic()
+        try:
+            return await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
+        finally:
+            self._next_pass_s = time.monotonic() + _FULL_PASS_FACTOR * (time.monotonic() - began_s)
 
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
-        if (jobs := await self._from_mark()) is None:
+        if (listing := await self._from_mark()) is None:
             return await self._store.repair_stranded(self._repaired_up_to, limit=_LANES_AT_ONCE)
-        return await self._store.repair(unfinished.stranded(jobs)[:_LANES_AT_ONCE]), ("", "")
+        return await self._store.repair(unfinished.stranded(listing.jobs)[:_LANES_AT_ONCE]), ("", "")
 
     def _served(self) -> list[Destination]:
         return list(self._destinations.values())

@@ -50,3 +50,10 @@ class Unfinished(NamedTuple):
     status: str
     expired: bool
     due_for_s: float | None
+
+
+class Listing(NamedTuple):
+    """The unfinished jobs, in the order of their ids. Unless it is `complete`, there are others with higher ids."""
+
+    jobs: Sequence[Unfinished]
+    complete: bool

@@ -10,7 +10,7 @@ from relay.database.statements import Parameters
 from relay.database.store import marks
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.fleet import Disagreement
-from relay.model.marks import Unfinished
+from relay.model.marks import Listing
 from relay.operator.traffic import Traffic, discarded, recent
 from relay.operator.vacuum import VacuumHolder, vacuum_holder
 from relay.rules import unfinished
@@ -122,9 +122,9 @@ async def status(database: Database, registered: int) -> Status:
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
     samples, [vacuum] = await database.transact(("sample", {}), ("vacuum", {}))
     mark = marks.loaded(samples[0].mark) if samples else None
-    jobs = await marks.unfinished_since(database, mark)
+    listing = await marks.unfinished_since(database, mark)
     found, [(unrouted,)], replicas, published, attempts, fingerprints = await database.transact(
-        ("status", {"cap": cap, "running": True, "marked": jobs is not None}),
+        ("status", what_to_count(listing, cap=cap, running=True)),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
         ("conditions", {"destinations": None}),
@@ -143,10 +143,10 @@ async def status(database: Database, registered: int) -> Status:
             disagreement=disagreeing.get(each.name),
             discarded_last_hour=discards.get(each.name, {}),
         )
-        for each in counted_destinations(found, jobs, cap=cap)
+        for each in counted_destinations(found, listing, cap=cap)
     ]
     names = [each.name for each in destinations]
-    parameters = {**lanes_to_read(names, jobs, LANES_WALKED), "show": LANES_SHOWN, "cap": cap, "retired": True}
+    parameters = {**lanes_to_read(names, listing, LANES_WALKED), "show": LANES_SHOWN, "cap": cap, "retired": True}
     [lanes] = await database.transact(("lanes", parameters))
     return Status(
         cap=cap,
@@ -158,18 +158,37 @@ async def status(database: Database, registered: int) -> Status:
     )
 
 
-def counted_destinations(
-    rows: Sequence[Row], jobs: Sequence[Unfinished] | None, *, cap: int
-) -> list[DestinationStatus]:
-    """Returns the rows of status.sql. If a mark has given the unfinished `jobs`, their counts are filled in."""
-    counts = {name: each._asdict() for name, each in unfinished.counts(jobs or (), cap=cap).items()}
-    return [row.into(DestinationStatus, **counts.get(row.name, {})) for row in rows]
+def what_to_count(listing: Listing | None, *, cap: int, running: bool) -> Parameters:
+    """Returns the parameters of status.sql, which leaves out what the `listing` from a mark has."""
+    marked = listing is not None
+    return {
+        "cap": cap,
+        "running": running and not marked,
+        "marked": marked,
+        "complete": bool(listing and listing.complete),
+    }
 
 
-def lanes_to_read(names: Sequence[str], jobs: Sequence[Unfinished] | None, lanes: int) -> Parameters:
+def counted_destinations(rows: Sequence[Row], listing: Listing | None, *, cap: int) -> list[DestinationStatus]:
+    """Returns the rows of status.sql, with the counts that it left to the `listing`."""
+    found = [row.into(DestinationStatus) for row in rows]
+    if listing is None:
+        return found
+    counts = unfinished.counts(listing.jobs, cap=cap)
+
+    def filled(each: DestinationStatus) -> DestinationStatus:
+        own = counts.get(each.name, unfinished.Counts())
+        if listing.complete:
+            return replace(each, **own._asdict())
+        return replace(each, running=max(each.running, own.running), blocked=own.blocked, blocked_more=True)
+
+    return [filled(each) for each in found]
+
+
+def lanes_to_read(names: Sequence[str], listing: Listing | None, lanes: int) -> Parameters:
     """Returns the parameters of lanes.sql with which these destinations share so many `lanes`."""
     walk = share(lanes, len(names))
-    first_ids = None if jobs is None else unfinished.followed(jobs, limit=walk)
+    first_ids = None if listing is None else unfinished.followed(listing.jobs, limit=walk)
     return {"destinations": list(names), "walk": walk, "first_ids": first_ids}
 
 

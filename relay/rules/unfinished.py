@@ -1,4 +1,4 @@
-"""What the sweep and the reports derive from a list of all unfinished jobs, where they would otherwise read indexes."""
+"""What the sweep and the reports derive from a list of unfinished jobs, where they would otherwise read indexes."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -10,12 +10,12 @@ from relay.model.marks import Unfinished
 class Counts(NamedTuple):
     """The unfinished jobs of one destination, as in status.sql."""
 
-    due: int
-    oldest_due_age_s: float | None
-    later: int
-    running: int
-    blocked: int
-    blocked_more: bool
+    due: int = 0
+    oldest_due_age_s: float | None = None
+    later: int = 0
+    running: int = 0
+    blocked: int = 0
+    blocked_more: bool = False
 
 
 def counts(jobs: Iterable[Unfinished], *, cap: int) -> dict[str, Counts]:

@@ -100,7 +100,7 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
         "cap": cap,
         "retired": True,
     }
-    status = {"cap": cap, "running": True, "marked": False}
+    status = {"cap": cap, "running": True, "marked": False, "complete": False}
     return [("status", status), ("lanes", lanes), ("unrouted", {"cap": cap}), ("replicas", {})]
 
 

@@ -35,7 +35,7 @@ def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
         "sample_lock": {},
         "sample": {},
         "registry": {},
-        "status": {"cap": cap, "running": False, "marked": False},
+        "status": {"cap": cap, "running": False, "marked": False, "complete": False},
         "lanes": {
             "destinations": list(destinations),
             "walk": walk,

@@ -7,11 +7,11 @@ from typing import Any
 from relay.database.connection.pool import Database, Transaction
 from relay.database.store.rows import as_jsonb
 from relay.model.claim import Cursor, FirstDue
-from relay.model.marks import FirstPending, Look, Mark, Unfinished
+from relay.model.marks import FirstPending, Listing, Look, Mark, Unfinished
 from relay.rules.marks import start
 from relay.rules.times import EARLIEST
 
-#: A mark has the ids of at most so many unfinished jobs. With more, its readers use the indexes.
+#: A mark has the ids of at most so many unfinished jobs.
 MOST_UNFINISHED = 20_000
 
 
@@ -52,20 +52,19 @@ async def first_pending(
     return [found[key] for key in sorted(found)]
 
 
-async def unfinished_ids(transaction: Transaction) -> list[int] | None:
-    """Returns the ids of all unfinished jobs, by a full pass; None if there are too many."""
-    found = await transaction.fetch("unfinished_ids", {"limit": MOST_UNFINISHED + 1})
-    return [row.id for row in found] if len(found) <= MOST_UNFINISHED else None
+async def unfinished_ids(transaction: Transaction) -> list[int]:
+    """Returns the lowest ids of all unfinished jobs, as many as a mark can have, by a full pass."""
+    return [row.id for row in await transaction.fetch("unfinished_ids", {"limit": MOST_UNFINISHED})]
 
 
-async def unfinished(transaction: Transaction, ids: Sequence[int], after: float) -> list[Unfinished] | None:
-    """Returns the unfinished jobs among `ids` and after the id `after`; None if there are too many."""
+async def unfinished(transaction: Transaction, ids: Sequence[int], after: float) -> Listing:
+    """Returns the unfinished jobs among `ids` and after the id `after`."""
     found = await transaction.fetch("unfinished", {"ids": list(ids), "after": int(after), "limit": MOST_UNFINISHED + 1})
-    return [Unfinished(*row) for row in found] if len(found) <= MOST_UNFINISHED else None
+    return Listing([Unfinished(*row) for row in found[:MOST_UNFINISHED]], complete=len(found) <= MOST_UNFINISHED)
 
 
-async def unfinished_since(database: Database, mark: Mark | None) -> list[Unfinished] | None:
-    """Returns all unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes."""
+async def unfinished_since(database: Database, mark: Mark | None) -> Listing | None:
+    """Returns the unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes."""
     if mark is None or mark.ids is None:
         return None
     async with database.transaction() as transaction:

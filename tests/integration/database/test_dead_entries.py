@@ -30,7 +30,7 @@ UPDATE outbox.job
  WHERE id <= 9890
 """
 STATEMENTS: dict[str, Parameters] = {
-    "status": {"cap": 50, "running": False, "marked": False},
+    "status": {"cap": 50, "running": False, "marked": False, "complete": False},
     "expired_leases": {"destinations": ["shop"], "limit": 200},
 }
 NO_RANGES: Parameters = {"destinations": [], "priorities": [], "retries": [], "after_run_at": [], "after_id": []}
@@ -93,7 +93,7 @@ def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mod
         statements: dict[str, Parameters] = {
             "first_pending": {"served": ["shop", "lanes"], "since_s": now_s, **NO_RANGES},
             "unfinished": {"ids": list(range(9891, 9901)), "after": last_id, "limit": 100},
-            "status": {"cap": 50, "running": True, "marked": True},
+            "status": {"cap": 50, "running": True, "marked": True, "complete": True},
             "lanes": {"destinations": ["lanes"], "walk": 9, "first_ids": [], "show": 9, "cap": 9, "retired": True},
         }
         pages = {name: buffers(held_back.explain(name, each, mode, analyze=True)) for name, each in statements.items()}

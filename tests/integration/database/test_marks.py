@@ -11,6 +11,7 @@ from psycopg import sql
 
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from relay.database.store import marks
 from relay.database.store.clock import Clock
 from relay.database.store.jobs import Store
@@ -60,7 +61,7 @@ def move(pool: Database) -> Move:
     async def move_() -> list[int] | None:
         async with pool.transaction() as transaction:
             last[0], found = await marker.move(transaction, last[0])
-        return None if found is None else sorted(job.id for job in found)
+        return None if found is None else [job.id for job in found.jobs]
 
     return move_
 
@@ -77,6 +78,19 @@ async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.Monk
         await one.step()
     assert one.mark is not None
     return one
+
+
+def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
+    """Returns a sweeper for `a`, which uses the sampler's mark."""
+    return Sweeper(
+        store,
+        {"a": webhook()},
+        RetentionSection,
+        from_mark=lambda: marks.unfinished_since(pool, sampler.mark),
+        wake=lambda _name: None,
+        on_reclaimed=lambda _jobs: None,
+        rng=random.Random(1),
+    )
 
 
 async def first_ids(fronts: Fronts) -> list[int]:
@@ -157,14 +171,34 @@ async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: 
     assert (await first_ids(fronts), await move()) == ([id_], [id_])
 
 
-async def test_with_too_many_unfinished_jobs_readers_use_the_indexes(
+async def test_a_full_mark_has_the_oldest_jobs_and_catches_up_without_a_full_pass(
     jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(marks, "MOST_UNFINISHED", 2)
-    ids = await jobs.add_many(2)
-    assert await move() == ids
-    await jobs.add()
-    assert [await move() for _ in range(2)] == [None, None]
+    ids = await jobs.add_many(6)
+    # The second move may be a full pass too, if a transaction that was open at the first has ended.
+    assert [await move() for _ in range(2)] == [ids[:2]] * 2
+    monkeypatch.delitem(SQL, "unfinished_ids")
+    for gone, id_ in enumerate(ids, 1):
+        await jobs.change(id_, "status = 'discarded', holds_lane = false, finished_at = now()")
+        assert await move() == ids[gone : gone + 2]
+
+
+async def test_jobs_beyond_a_full_mark_are_counted_and_reclaimed(
+    sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(marks, "MOST_UNFINISHED", 2)
+    monkeypatch.setattr(sweep, "_FULL_PASS_FACTOR", math.inf)
+    await jobs.add_many(3, None, "b")
+    beyond = await jobs.add()
+    await claim(store)
+    await jobs.change(beyond, "locked_until = now() - interval '1 s'")
+    await sampler.step()
+    sweeper = sweeper_of(store, pool, sampler)
+    await sweeper.reclaim()
+    monkeypatch.setattr(sweep, "_EXPIRED_FOR_S", 0.0)
+    await sweeper.reclaim()
+    assert [(each.name, each.due) for each in (await status(pool, 1)).destinations] == [("a", 1), ("b", 3)]
 
 
 async def test_a_sample_has_no_mark_once_the_holder_has_ended(sampler: Sampler, producer: Connection) -> None:
@@ -215,15 +249,7 @@ async def test_the_sweep_finds_expired_leases_and_stranded_lanes_from_a_mark(
         await jobs.change(id_, "locked_until = now() - interval '1 s'")
     stranded = await jobs.add("e", status="blocked")
     assert await marks.unfinished_since(pool, sampler.mark) is not None
-    sweeper = Sweeper(
-        store,
-        {"a": webhook()},
-        RetentionSection,
-        from_mark=lambda: marks.unfinished_since(pool, sampler.mark),
-        wake=lambda _name: None,
-        on_reclaimed=lambda _jobs: None,
-        rng=random.Random(1),
-    )
+    sweeper = sweeper_of(store, pool, sampler)
     await sweeper.reclaim()
     await sweeper.repair_stranded()
     assert await jobs.statuses(old, new, live, stranded) == ["pending", "pending", "running", "pending"]

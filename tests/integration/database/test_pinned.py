@@ -15,6 +15,8 @@ def test_every_statement_on_a_growing_table_has_a_plan_test() -> None:
     pinned = {case.statement for case in test_plans.CASES.values()} | set(test_dead_plans.CASES)
     pinned |= {statement for statement, _, _ in test_job_cancel_plans.PLANS.values()}
     pinned |= {statement for statement, _ in test_job_list.PLANS.values()}
+    # Its cost grows with the backlog, so it has a test of its own.
+    pinned.add("unfinished_ids")
     # It runs once, before a migration that reads the whole table too.
     assert reads - pinned == {"finite_times"}
     assert {"claim", "settle", "attempts", "operations"} <= reads

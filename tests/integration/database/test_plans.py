@@ -214,7 +214,7 @@ CASES = {
     "old_dead": given("old_dead", {"age_s": 0.0, "limit": 10}),
     "retain_dead": Case("retain_dead", dead_letters, WRITES),
     # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
-    "status": given("status", {"cap": 10, "running": True, "marked": False}, extra=2_000),
+    "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
     "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
@@ -254,7 +254,6 @@ CASES = {
     "first_pending": given("first_pending", {"served": list(DESTINATIONS), "since_s": 0.0, **EARLIER}, extra=120),
     "unfinished": Case("unfinished", lambda planner: {**one_of_each(planner), "after": 2**40, "limit": 64}),
     "unfinished, new ones": given("unfinished", {"ids": [], "after": 0, "limit": 10}),
-    "unfinished_ids": given("unfinished_ids", {"limit": 10}),
     "still_expired": Case("still_expired", expired),
 }
 every_case = pytest.mark.parametrize("name", CASES)
@@ -350,6 +349,14 @@ def test_a_plan_made_for_an_empty_table_suits_a_full_one(small: Planner, surpris
 def test_a_claim_of_64_touches_few_pages_a_job(large: Planner, mode: Mode) -> None:
     assert cost(large, CASES["claim, no entity"], mode, "analysed") <= 64 * 20
     assert cost(large, CASES["claim, 64 lanes"], mode, "analysed") <= 64 * 40
+
+
+@modes
+@knowledge
+def test_a_full_pass_reads_the_indexes_of_unfinished_jobs(large: Planner, mode: Mode, statistics: Statistics) -> None:
+    with large.knowing(statistics):
+        plan = large.explain("unfinished_ids", {"limit": 10}, mode)
+    assert (indexes(plan), scanned(plan)) == (named_indexes("unfinished_ids"), set())
 
 
 def test_the_longest_wait_reads_few_pages(large: Planner) -> None:

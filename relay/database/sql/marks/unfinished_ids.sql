@@ -1,12 +1,18 @@
--- The ids of all unfinished jobs, at most `limit`: the full pass from which unfinished.sql continues.
+-- The `limit` lowest ids of all unfinished jobs: the full pass from which unfinished.sql continues. It reads the whole
+-- backlog, so it runs rarely; see relay/rules/marks.py.
 --
 -- locks   none.
 -- index   job_due, job_running and job_lane, each in full, with their dead entries. Without IS TRUE a planner may look
---         for the last status in another index.
--- order   none.
-SELECT j.id FROM outbox.job j WHERE j.status = 'pending'
- UNION ALL
-SELECT j.id FROM outbox.job j WHERE j.status = 'running'
- UNION ALL
-SELECT j.id FROM outbox.job j WHERE j.holds_lane AND j.entity_key IS NOT NULL AND (j.status IN ('blocked', 'dead')) IS TRUE
+--         for the last statuses in another index, and without OFFSET 0 it may walk the primary key for the order.
+-- order   id.
+SELECT u.id
+  FROM (SELECT j.id FROM outbox.job j WHERE j.status = 'pending'
+         UNION ALL
+        SELECT j.id FROM outbox.job j WHERE j.status = 'running'
+         UNION ALL
+        SELECT j.id
+          FROM outbox.job j
+         WHERE j.holds_lane AND j.entity_key IS NOT NULL AND (j.status IN ('blocked', 'dead')) IS TRUE
+        OFFSET 0) u
+ ORDER BY u.id
  LIMIT %(limit)s

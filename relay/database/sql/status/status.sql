@@ -9,9 +9,9 @@
 --
 -- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
 -- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
--- and unregistered destinations, and returns 0 for the others. A caller that knows the unfinished jobs from a mark sets
--- `marked`. The statement then counts no pending, running or blocked job, and passes no dead entry of a registered
--- destination.
+-- and unregistered destinations, and returns 0 for the others. A caller that knows unfinished jobs from a mark sets
+-- `marked`, and the statement counts no blocked job. If these jobs are `complete`, it counts no pending or running job
+-- either, and passes no dead entry of a registered destination.
 --
 -- locks   none.
 -- index   one each: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Unregistered names are found by
@@ -80,7 +80,7 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
                  AND (k.attempts > 0) = kind.retries
                ORDER BY k.run_at, k.id
                LIMIT 1) j
-        WHERE NOT %(marked)s::boolean) first
+        WHERE NOT %(complete)s::boolean) first
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs, max(now() - coalesce(c.scheduled_at, c.created_at)) AS oldest_age
          FROM (SELECT j.scheduled_at, j.created_at
@@ -108,7 +108,7 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
        SELECT count(*) AS jobs
          FROM (SELECT
                  FROM outbox.job j
-                WHERE j.status = 'running' AND j.destination = n.name AND NOT %(marked)s::boolean
+                WHERE j.status = 'running' AND j.destination = n.name AND NOT %(complete)s::boolean
                   AND (%(running)s::boolean OR d.name IS NULL OR d.retired_at IS NOT NULL)
                 LIMIT %(cap)s) c) running
  CROSS JOIN LATERAL (
