@@ -13,7 +13,7 @@ _LIMITS: Mapping[Limit, str] = {
     "rate": "due jobs wait for the rate limit",
     "payload": "a replica holds as many payload bytes as payload_budget_bytes allows",
     "total": "as many jobs are running as max_in_flight_total allows",
-    "connections": "due jobs wait for a slot of a replica's connection_budget",
+    "connections": "due jobs wait for their turn in a replica's connection_budget",
     "resources": "a replica has run out of a resource of its own; `resources_exhausted` in its log has the remedy",
 }
 _WORST_LAST: tuple[Breaker, ...] = ("closed", "half_open", "open", "held")

@@ -30,6 +30,7 @@ class Polls:
         self._earliest_s = 0.0
         self._first_due: Sequence[FirstDue] = ()
         self._cooldown = Cooldown()
+        self._slow_since_s = 0.0
 
     def allowed_in_s(self, now_s: float) -> float:
         """The seconds that must pass before the next poll, however often the scout is woken."""
@@ -47,9 +48,16 @@ class Polls:
         self._first_due = first_due
         longest_s = min(self._longest_s(now_s), self._poll_s) if marked else self._longest_s(now_s)
         self._pause_s = min(longest_s, max(_SHORTEST_PAUSE_S, 2 * self._pause_s))
-        shortest_s = max(_SHORTEST_MARKED_PAUSE_S if marked else _SHORTEST_PAUSE_S, self._cooldown.after(took_s))
+        shortest_s = max(_SHORTEST_MARKED_PAUSE_S if marked else _SHORTEST_PAUSE_S, self._cooldown_s(now_s, took_s))
         self._earliest_s = now_s + shortest_s
         return max(shortest_s, min(next_due_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
+
+    def _cooldown_s(self, now_s: float, took_s: float) -> float:
+        """The pause after slow polls. It is no longer than they have been slow, so that a short stall stays short."""
+        pause_s = self._cooldown.after(took_s)
+        if pause_s <= _SHORTEST_PAUSE_S:
+            self._slow_since_s = now_s - took_s
+        return min(pause_s, now_s - self._slow_since_s)
 
     def _longest_s(self, now_s: float) -> float:
         """The longest pause for now. Jobs that stay due are reported again every `poll_s`: their rows may be locked."""

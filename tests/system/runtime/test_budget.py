@@ -47,7 +47,7 @@ async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_
     await until(connection, waits)
     job = await value(connection, "SELECT max(id) FROM outbox.job WHERE status = 'pending'")
     for command in (("status",), ("job", "show", str(job))):
-        assert "wait for a slot of a replica's connection_budget" in (await installation.command(*command)).output
+        assert "wait for their turn in a replica's connection_budget" in (await installation.command(*command)).output
 
     released.set()
     await until(connection, ALL_DONE, "%")

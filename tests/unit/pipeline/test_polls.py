@@ -56,8 +56,21 @@ def test_a_woken_scout_may_poll_50_ms_after_its_last_poll(idle: Surroundings) ->
     assert idle.policy.poll_allowed_in_s() == 0.0
 
 
-def test_after_two_slow_polls_it_pauses_twenty_times_as_long() -> None:
+def slow_poll(replica: Surroundings, took_s: float) -> float:
+    """Lets a poll take its time, as soon as it is allowed; returns the pause after it."""
+    replica.now_s += replica.policy.poll_allowed_in_s() + took_s
+    return poll(replica, took_s=took_s)
+
+
+def test_a_short_stall_causes_a_short_pause() -> None:
     replica = Surroundings()
-    assert poll(replica, took_s=0.2) == pytest.approx(0.05, rel=0.11)
-    assert poll(replica, took_s=0.1) == pytest.approx(2.0)
+    slow_poll(replica, 0.5)
+    assert slow_poll(replica, 0.5) == pytest.approx(1.05, abs=0.01)
+
+
+def test_while_polls_stay_slow_it_pauses_twenty_times_as_long() -> None:
+    replica = Surroundings()
+    for _ in range(5):
+        slow_poll(replica, 0.1)
+    assert slow_poll(replica, 0.1) == pytest.approx(2.0)
     assert replica.policy.poll_allowed_in_s() == pytest.approx(2.0)

@@ -22,9 +22,9 @@ OPEN = {"breaker": "open", "until": 1_012.0, "error": ERROR}
          "on hold at 1 of 2 replicas: the receiver sent Retry-After; next request in 10 min"),
         (1, [{"breaker": "half_open", "until": 999.0}], "circuit half-open; one probe decides whether it closes"),
         (1, [{"short_of": "connections", "limit": "rate"}],
-         "limited: due jobs wait for a slot of a replica's connection_budget"),
+         "limited: due jobs wait for their turn in a replica's connection_budget"),
         (1, [{"breaker": "half_open", "until": 999.0, "short_of": "connections"}],
-         "circuit half-open; limited: due jobs wait for a slot of a replica's connection_budget"),
+         "circuit half-open; limited: due jobs wait for their turn in a replica's connection_budget"),
         (0, [], "no connected replica has this destination configured"),
     ],
 )  # fmt: skip
