@@ -148,6 +148,11 @@ async def _window(
     )
 
 
+def _say(line: str) -> None:
+    """Prints a line with one write, since the other case prints at the same moment."""
+    print(f"{line}\n", end="", flush=True)
+
+
 def _overtaking(producer: _Producer, arrivals: Arrivals) -> int:
     """Counts the jobs that arrived before the previous job of their entity."""
     previous_s: dict[int, float] = {}
@@ -173,12 +178,12 @@ async def _measure(rig: Rig, postgres: Postgres, case: Case, window_s: float) ->
         producer = _Producer(await stack.enter_async_context(connection), case.entities)
 
         before = await _window(postgres, watcher, producer, arrivals, window_s / 5)
-        print(before.row(f"{case.name}, 0"), flush=True)
+        _say(before.row(f"{case.name}, 0"))
         holder.execute("SELECT FROM outbox.destination")
         windows = []
         for number in range(1, WINDOWS + 1):
             windows.append(await _window(postgres, watcher, producer, arrivals, window_s))
-            print(windows[-1].row(f"{case.name}, {number}"), flush=True)
+            _say(windows[-1].row(f"{case.name}, {number}"))
         ends_s = time.monotonic() + _DRAIN_S
         while len(arrivals.at_s) < len(producer.committed_s) and time.monotonic() < ends_s:
             await asyncio.sleep(0.1)
