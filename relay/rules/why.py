@@ -148,7 +148,9 @@ def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
     elif reason == "expired":
         detail = f", since it was older than the max_age_s of {job.destination}"
     ended = f"discarded at {instant(job.finished_at)} as {described(reason, job.superseded_by)}{detail}"
-    return f"{ended}; `relay dead redrive {job.id}` sends it after all"
+    if job.entity_key is None:
+        return f"{ended}; `relay dead redrive {job.id}` sends it after all"
+    return f"{ended}; `relay dead redrive {job.id} --force` sends it after all, possibly out of order"
 
 
 def _discarded(job: JobState) -> str:

@@ -29,6 +29,13 @@ async def test_show_and_list_name_the_rule_and_the_successor(relay: Relay, inser
     assert line.startswith("2   discarded: superseded by job 7  billing")
 
 
+async def test_the_command_that_show_names_sends_the_job(relay: Relay, insert: Insert, connection: Connection) -> None:
+    for job_id in (await insert(**FILTERED), await insert(entity_key="e", **SUPERSEDED)):
+        _, command, _ = (await relay("job", "show", str(job_id), "--json")).json["why"].split("`")
+        assert (await relay(*command.split()[1:], "--yes")).code == 0
+        assert await status_of(connection, job_id) == ["pending"]
+
+
 async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
     database: str, insert: Insert, connection: Connection
 ) -> None:
