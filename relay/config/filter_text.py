@@ -12,8 +12,7 @@ def read_filter(source: str, text: str) -> Filter:
     """Return the filter in YAML or JSON text. Raises ConfigError, which names `source` and the line."""
     if not is_utf8(text):
         raise ConfigError(f"{source}: not UTF-8 text")
-    expected = "expected a filter, such as {path: $.total, gte: 100}"
-    content, origin = yaml_file.parse_mapping(source, text, (), expected=expected)
+    content, origin = yaml_file.parse_mapping(source, text, (), is_filter=True)
     try:
         return parse_filter(content)
     except FilterError as error:

@@ -9,7 +9,7 @@ from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from relay.config.errors import KeyPath, KeyProblem, Origin
 from relay.config.yaml_parser import NotYamlError, line_at, parse
-from relay.config.yaml_scalars import TAG_PREFIX, scalar_value
+from relay.config.yaml_scalars import TAG_PREFIX, require_as_written, scalar_value
 from relay.errors import ConfigError
 from relay.rules.encoding import BOM, encoding_of
 
@@ -21,6 +21,7 @@ _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # The colon between a key and its value, with the spaces and comments before it.
 _COLON = re.compile(r"(\s|#.*+)*+:")
 _SETTINGS = "the file must be a mapping of settings, such as `destinations:`"
+_FILTER = "expected a filter, such as {path: $.total, gte: 100}"
 
 
 def read_text(path: Path) -> str:
@@ -45,13 +46,13 @@ def read_text(path: Path) -> str:
 
 
 def parse_mapping(
-    file: str, text: str, known_keys: Container[str], *, expected: str = _SETTINGS
+    file: str, text: str, known_keys: Container[str], *, is_filter: bool = False
 ) -> tuple[dict[str, Any], Origin]:
     """Return the mapping in the text of `file`, which is empty for an empty text, and the lines of its keys.
 
     Raises ConfigError if the text is not YAML or not a mapping, and for duplicate keys, keys that are not text, unknown
     tags, and aliases that expand without bound. The error quotes keys only, since a value may be a secret. Only
-    `known_keys` may be written without a colon. `expected` is the error for a text that is no mapping.
+    `known_keys` may be written without a colon. With `is_filter` the text is a filter and not the settings.
     """
     try:
         document = parse(text)
@@ -59,8 +60,8 @@ def parse_mapping(
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, Origin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
-            raise NotYamlError(_line(node), expected)
-        reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1)
+            raise NotYamlError(_line(node), _FILTER if is_filter else _SETTINGS)
+        reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1, is_filter=is_filter)
         content = reader.mapping(node, ())
     except NotYamlError as error:
         raise ConfigError(f"{file}:{error.line}: {error.sentence}") from None
@@ -73,12 +74,13 @@ def parse_mapping(
 class _Reader:
     """Converts nodes to plain values in one pass that follows aliases, and collects `lines` and `problems`."""
 
-    def __init__(self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool) -> None:
+    def __init__(self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool, is_filter: bool) -> None:
         self.lines: dict[KeyPath, int] = {}
         self.problems: list[KeyProblem] = []
         self._text = text
         self._known_keys = known_keys
         self._is_yaml_1_1 = is_yaml_1_1
+        self._is_filter = is_filter
         self._nodes = 0
         # The nodes read so far, and those around the current one.
         self._read: set[int] = set()
@@ -122,10 +124,14 @@ class _Reader:
                 self.lines[*path, index] = _line(item)
             return [self._plain(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
         try:
-            return scalar_value(cast("ScalarNode", node), is_yaml_1_1=self._is_yaml_1_1)
+            value = scalar_value(cast("ScalarNode", node), is_yaml_1_1=self._is_yaml_1_1)
+            # A filter with another number than its author wrote would discard the jobs that it is meant to pass.
+            if self._is_filter or (path[0] == "destinations" and path[2:3] == ("filter",)):
+                require_as_written(cast("ScalarNode", node), value)
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
+        return value
 
     def _name(self, key: Node, path: KeyPath) -> str:
         """Return the key as text, or "?" for a key that is a list or a mapping."""

@@ -2,6 +2,7 @@
 
 import base64
 import re
+from decimal import Decimal
 
 from yaml import ScalarNode
 
@@ -19,6 +20,8 @@ _TAGGED_BOOLEANS = {
 _INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _ANY_BASE = re.compile(r"[-+]?(0b[01]+|0o[0-7]+|0x[0-9a-fA-F]+)")
+_LEADING_ZERO = re.compile(r"[-+]?0[0-9]")
+_DECIMAL = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?")
 # The spellings that mean something else in YAML 1.1: 010 is 8, 1:30 is 90, and 08 is text.
 _OCTAL_1_1 = re.compile(r"\+?0_*[0-7][0-7_]*")
 _BASE_60_1_1 = re.compile(r"\+?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9]*)?")
@@ -49,6 +52,15 @@ def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> Value:
             if type(number) is int or (type(number) is float and name == "float"):
                 return number
     raise ValueError(_MISMATCH)
+
+
+def require_as_written(node: ScalarNode, value: Value) -> None:
+    """Raise ValueError if `value` is a number that has lost leading zeros or digits of its scalar."""
+    text = str(node.value)
+    if type(value) is int and _LEADING_ZERO.match(text):
+        raise ValueError("number with a leading zero; quote it if it is text, or remove the zero")
+    if type(value) is float and _DECIMAL.fullmatch(text) and Decimal(text) != Decimal(repr(value)):
+        raise ValueError("number that would be rounded; write at most 15 digits, or quote it if it is text")
 
 
 def spelled_number(text: str) -> int | float | None:

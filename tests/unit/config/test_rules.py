@@ -1,6 +1,10 @@
 """The settings that discard jobs."""
 
+import pytest
+
 from relay.config.changes import Configuration, difference
+from relay.config.filter_text import read_filter
+from relay.errors import ConfigError
 from relay.rules.discard import rules_of
 from relay.rules.filters import evaluate
 from tests.support.pages import snippet
@@ -28,6 +32,26 @@ def test_a_bad_filter_is_refused_with_its_line(refused: Refused) -> None:
         f"{SHOP}    filter:\n      all:\n        - {{path: $.a, eq: 1}}\n        - path: $.b\n          gt: []\n"
     )
     assert line.startswith("relay.yaml:9: destinations.shop.filter.all[1].gt: expected text of at most 255")
+
+
+@pytest.mark.parametrize(
+    ("number", "sentence"), [("01234", "number with a leading zero"), ("1234567890.123456789", "would be rounded")]
+)
+def test_a_filter_refuses_a_number_that_would_not_equal_the_same_characters_in_a_payload(
+    refused: Refused, number: str, sentence: str
+) -> None:
+    written = f"{{path: $.a, in: [1, {number}]}}"
+    [line] = refused(f"{SHOP}    filter: {written}\n")
+    assert line.startswith("relay.yaml:5: destinations.shop.filter.in[1]: ")
+    assert sentence in line
+    with pytest.raises(ConfigError, match=sentence):
+        read_filter("--filter", written)
+
+
+@pytest.mark.parametrize("number", ["0", "-0.5", "19.90", "1e3", "0.30000000000000004", "9" * 30, '"01234"'])
+def test_a_value_of_a_filter_equals_the_same_characters_in_a_payload(loaded: Load, number: str) -> None:
+    [shop] = loaded(f"{SHOP}    deadline_s: 010\n    filter: {{path: $, eq: {number}}}\n").resolved_destinations()
+    assert evaluate(shop.filter, number.encode()) is True
 
 
 def test_a_secret_is_no_value_of_a_filter(refused: Refused) -> None:
