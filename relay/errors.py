@@ -51,5 +51,9 @@ class ShortageError(RelayError):
         super().__init__(f"this process has run out of {resource}; {self.remedy}")
 
 
+class ExpiredError(RelayError):
+    """A job expired while its attempt waited for a connection or an access token, so its request was not written."""
+
+
 class LaneContentionError(RelayError):
     """The holders of some lanes changed repeatedly before they could be locked."""

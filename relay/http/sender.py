@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -96,15 +97,18 @@ class Sender:
         context = self._context(destination.tls)
         return ClientTransport(destination, context=context, resolver=self._resolver, pool=self.pool)
 
-    async def send(self, destination: Destination, headers: list[tuple[str, str]], body: bytes) -> Result:
+    async def send(
+        self, destination: Destination, headers: list[tuple[str, str]], body: bytes, expires_s: float = math.inf
+    ) -> Result:
         """Sends `body`, byte for byte, with `headers` (ASCII), `Host` and `Content-Length`; follows no redirects.
 
         Returns an `Answer` when the response headers are complete and the body has ended, was cut off, or has reached
         4 KiB or the deadline. Returns a `Fault` if the network, the receiver or a policy prevented that. The deadline
         is `destination.deadline_s` seconds and covers everything from DNS to the last byte read.
 
-        Raises ShortageError if this process lacks a resource. Any other exception is a bug in the relay, except for
-        CancelledError, after which the connection is closed.
+        Raises ShortageError if this process lacks a resource, and ExpiredError if the request could not be written
+        before `expires_s` (monotonic). Any other exception is a bug in the relay, except for CancelledError, after
+        which the connection is closed.
         """
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         prepared = self._prepared.get(destination.name)
@@ -120,7 +124,7 @@ class Sender:
         head = f"{prepared.head}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
         try:
             return await prepared.transport.post(
-                head, body, connect_timeout_s=destination.connect_timeout_s, until_s=until_s
+                head, body, connect_timeout_s=destination.connect_timeout_s, until_s=until_s, expires_s=expires_s
             )
         except TimeoutError as phase:
             return Fault(ErrorClass.DEADLINE, f"timed out after {destination.deadline_s} s {phase}")

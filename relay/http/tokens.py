@@ -134,12 +134,16 @@ class AuthorizedTransport:
         self._transport = transport
         self._tokens = tokens
 
-    async def post(self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float) -> Result:
+    async def post(
+        self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float, expires_s: float
+    ) -> Result:
         """Send one request, and once more with a new token if the receiver refuses the first. Raises TimeoutError."""
 
         async def send(token: str) -> Result:
             filled = head.replace(_EMPTY, b"\r\nAuthorization: Bearer %b\r\n" % token.encode(), 1)
-            result = await self._transport.post(filled, body, connect_timeout_s=connect_timeout_s, until_s=until_s)
+            result = await self._transport.post(
+                filled, body, connect_timeout_s=connect_timeout_s, until_s=until_s, expires_s=expires_s
+            )
             return result if isinstance(result, Fault) else Answer(result.status, result.headers, result.body, token)
 
         token = await self._tokens.get(until_s)

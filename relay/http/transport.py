@@ -1,10 +1,13 @@
 """Sends requests to one host over reused connections."""
 
 import asyncio
+import math
 import random
+import time
 
 import httpx
 
+from relay.errors import ExpiredError
 from relay.http.connection import Connection
 from relay.http.dial import Dialler
 from relay.http.pool import Pool
@@ -34,15 +37,20 @@ class Transport:
         self._sweep: asyncio.TimerHandle | None = None
         self._closed = False
 
-    async def post(self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float) -> Result:
+    async def post(
+        self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float, expires_s: float = math.inf
+    ) -> Result:
         """Send one request; return the response, or a fault if there is none.
 
         Raises TimeoutError with the phase as its text when the loop's clock reaches `until_s`, and ShortageError if
-        this process lacks a resource. If the call is cancelled, its connection is closed.
+        this process lacks a resource. If the call is cancelled, its connection is closed. Raises ExpiredError instead
+        of writing the request once `time.monotonic()` has reached `expires_s`.
         """
         # The other tasks that are ready build their requests first, and then all of them write. Alternating between
         # Python and the kernel for each request takes a tenth more CPU time.
         await asyncio.sleep(0)
+        if time.monotonic() >= expires_s:
+            raise ExpiredError
         idle = self._take()
         self._pool.busy += 1
         try:
@@ -56,6 +64,9 @@ class Transport:
             fresh = await self._connect(connect_timeout_s, until_s)
             if isinstance(fresh, Fault):
                 return fresh
+            if time.monotonic() >= expires_s:
+                fresh.close()
+                raise ExpiredError
             return self._keep(fresh, await fresh.post(head, body, until_s))
         finally:
             self._pool.busy -= 1

@@ -8,13 +8,14 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from relay.errors import Resource, ShortageError
+from relay.errors import ExpiredError, Resource, ShortageError
 from relay.http.shortage import shortage
 from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.rules.classify import requested_wait_s
 from relay.rules.decide import decide
-from relay.rules.flow_control import signal
+from relay.rules.discard import expires_s
+from relay.rules.flow_control import Signal, signal
 from relay.rules.request import headers
 from relay.telemetry import event
 
@@ -26,7 +27,7 @@ _GONE_HOLD_S = 1.0
 # A shortage counts as a new one, and is logged, after so long without it.
 _SHORTAGE_OVER_S = 300.0
 
-Send = Callable[[Destination, list[tuple[str, str]], bytes], Awaitable[Result]]
+Send = Callable[[Destination, list[tuple[str, str]], bytes, float], Awaitable[Result]]
 
 
 class Deliverer:
@@ -66,7 +67,10 @@ class Deliverer:
         try:
             span = (attempt.traceparent, attempt.tracestate) if attempt else ()
             sent = headers(job, destination, int(now_epoch_s), *span)
-            result = await self._send(destination, sent, job.body)
+            result = await self._send(destination, sent, job.body, expires_s(job, destination))
+        except ExpiredError:
+            # The job waits again, and is discarded as every waiting job is.
+            return _released(job, "neutral", attempt)
         except Exception as bug:  # noqa: BLE001 - a bug of the relay fails this attempt, not the replica
             if lack := shortage(bug):
                 return self._release(job, lack, attempt)
@@ -103,9 +107,13 @@ class Deliverer:
         if now_s - self._lacked_s.get(lack.resource, -math.inf) > _SHORTAGE_OVER_S:
             event(logging.ERROR, "resources_exhausted", resource=lack.resource, advice=lack.remedy)
         self._lacked_s[lack.resource] = now_s
-        if attempt is not None:
-            attempt.record_release()
-        return AttemptResult(Settlement(job, "pending", charged=False), "shortage")
+        return _released(job, "shortage", attempt)
+
+
+def _released(job: Job, outcome: Signal, attempt: "Attempt | None") -> AttemptResult:
+    if attempt is not None:
+        attempt.record_release()
+    return AttemptResult(Settlement(job, "pending", charged=False), outcome)
 
 
 def _traced(attempt: "Attempt", result: Result, settlement: Settlement) -> Settlement:

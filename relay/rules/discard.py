@@ -1,4 +1,4 @@
-"""Decides which jobs need not be sent. The first rule that applies is the job's reason:
+"""Decides which jobs need not be sent. The first rule that is known to apply is the job's reason:
 
 | reason     | the job                                                                                             |
 |------------|-----------------------------------------------------------------------------------------------------|
@@ -11,6 +11,7 @@ No rule applies to a job that a person has replayed or redriven. The statements 
 once they have locked the job's row.
 """
 
+import math
 from collections.abc import Container, Sequence
 
 from relay.model.delivery import Job
@@ -25,15 +26,21 @@ def rules_of(destination: Destination) -> list[str]:
     return [name for name in ("max_age_s", "latest_only", "filter") if getattr(destination, name)]
 
 
+def expires_s(job: Job, destination: Destination) -> float:
+    """Returns when a claimed job expires, on the monotonic clock; infinity if it does not."""
+    if job.revived:
+        return math.inf
+    return job.expires_s if destination.max_age_s is None else min(job.expires_s, job.due_s + destination.max_age_s)
+
+
 def expiry(job: Job, destination: Destination, now_s: float) -> Discard | None:
     """Returns the discard of a claimed job that has expired by `now_s` (monotonic).
 
     A job's times on that clock are never later than the database's, so no request starts too late. They can be earlier
     by the duration of the claim. The settle then releases the job instead.
     """
-    max_age_s = destination.max_age_s
-    if (now_s >= job.expires_s or (max_age_s is not None and now_s >= job.due_s + max_age_s)) and not job.revived:
-        return Discard(job.id, job.destination, job.entity_key, "expired", max_age_s=max_age_s)
+    if now_s >= expires_s(job, destination):
+        return Discard(job.id, job.destination, job.entity_key, "expired", max_age_s=destination.max_age_s)
     return None
 
 

@@ -10,11 +10,12 @@ import pytest
 import trustme
 from aiohttp import web
 
+from relay.errors import ExpiredError
 from relay.http import tokens
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
 from tests.support.receiver import Arrival, status
-from tests.system.credentials.conftest import Setting
+from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET
 from tests.unit.http.receiver import Connection, receiving
 
@@ -188,6 +189,19 @@ async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: Setting
     found = {outcome(await oauth.send(deadline_s=0.3)) for _ in range(2)}
     never.set()
     assert found <= HUNG
+
+
+async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: Setting) -> None:
+    expires_s = time.monotonic() + 0.05
+
+    async def late(arrival: Arrival) -> web.StreamResponse:
+        await asyncio.sleep(expires_s + 0.01 - time.monotonic())
+        return await oauth.provider.answer(arrival)
+
+    oauth.identity.answer = late
+    with pytest.raises(ExpiredError):
+        await oauth.sender.send(oauth.destination(), HEADERS, b"{}", expires_s)
+    assert (len(oauth.identity.arrivals), oauth.receiver.arrivals) == (1, [])
 
 
 async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: Setting) -> None:

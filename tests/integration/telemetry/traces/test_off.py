@@ -54,7 +54,7 @@ def made() -> Iterator[list[str]]:
         each.stop()  # type: ignore[attr-defined]
 
 
-async def accept(_destination: Destination, _headers: list[tuple[str, str]], _body: bytes) -> Answer:
+async def accept(_destination: Destination, _headers: list[tuple[str, str]], *_: object) -> Answer:
     return Answer(204, {}, b"")
 
 
@@ -80,7 +80,7 @@ async def test_without_tracing_no_span_objects_are_created(made: list[str]) -> N
 async def test_without_tracing_the_producers_context_is_passed_on() -> None:
     sent: dict[str, str] = {}
 
-    async def keep(_destination: Destination, headers: list[tuple[str, str]], _body: bytes) -> Answer:
+    async def keep(_destination: Destination, headers: list[tuple[str, str]], *_: object) -> Answer:
         sent.update(headers)
         return Answer(204, {}, b"")
 

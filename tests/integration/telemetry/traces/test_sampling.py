@@ -53,7 +53,7 @@ class Lab:
         await self._traces.close()
         return list(self._exported.get_finished_spans())
 
-    async def _send(self, _destination: Destination, headers: list[tuple[str, str]], _body: bytes) -> Answer:
+    async def _send(self, _destination: Destination, headers: list[tuple[str, str]], *_: object) -> Answer:
         self.sent.append(dict(headers))
         return Answer(self.status, {}, b"")
 
