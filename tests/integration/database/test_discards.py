@@ -275,7 +275,7 @@ async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Sto
     await jobs.change(delivered.id, "run_at = now()")
     claimed = await claim(store)
     assert [job.id for job in claimed] == ids
-    assert not any(expiry(j, both, math.inf) or rejection(j, both) or may_be_superseded(j, both) for j in claimed)
+    assert not any(expiry(j, both, 1e18) or rejection(j, both) or may_be_superseded(j, both) for j in claimed)
 
 
 async def test_payloads_are_read_a_few_at_a_time(jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch) -> None:
