@@ -31,8 +31,8 @@
 --         key, a lost claim only costs a second delivery.
 --
 -- Each UPDATE writes every state column, though most have the right value already. PostgreSQL first applies the update
--- to the row version in the snapshot, which may be finished or running, and checks the constraints on the result.
--- Without these columns that check could fail, before PostgreSQL notices the newer version.
+-- to the row version in the snapshot, which may be finished or running, and only then notices a newer version. With
+-- these columns the first result is a valid row too, for a CHECK or a BEFORE trigger that a user has added.
 --
 -- Returns a row for each started job, and a row with a null id for each range that had due rows: the number of rows
 -- `scanned`, and the last of them, after which a wider window continues.
