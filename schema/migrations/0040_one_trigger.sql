@@ -54,18 +54,23 @@ CREATE OR REPLACE FUNCTION outbox.subscribers(topic text) RETURNS text[]
 AS $$
 DECLARE
     -- For order.paid these are order.paid, * and order.*.
-    patterns text[] := ARRAY[topic];
-    prefix text := '';
+    patterns text[] := ARRAY[topic, '*', split_part(topic, '.', 1) || '.*'];
+    prefix text;
     word text;
     names text[];
 BEGIN
-    FOREACH word IN ARRAY string_to_array(left(topic, 255), '.') LOOP
-        patterns := patterns || (prefix || '*');
-        prefix := prefix || word || '.';
-    END LOOP;
-    IF starts_with(topic, 'relay.') THEN
-        IF outbox.is_event_topic(topic) THEN
-            patterns := array_remove(patterns, '*');
+    -- That is right for a topic of two words, which most have. The loop costs a twentieth of the whole INSERT.
+    IF topic NOT LIKE '%.%' OR topic LIKE '%.%.%' OR topic LIKE 'relay.%' THEN
+        patterns := ARRAY[topic];
+        prefix := '';
+        FOREACH word IN ARRAY string_to_array(left(topic, 255), '.') LOOP
+            patterns := patterns || (prefix || '*');
+            prefix := prefix || word || '.';
+        END LOOP;
+        IF starts_with(topic, 'relay.') THEN
+            IF outbox.is_event_topic(topic) THEN
+                patterns := array_remove(patterns, '*');
+            END IF;
         END IF;
     END IF;
     names := ARRAY(SELECT d.name FROM outbox.destination d WHERE d.retired_at IS NULL AND d.topics && patterns);
