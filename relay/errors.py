@@ -22,6 +22,18 @@ class ConfigError(RelayError):
     """The configuration is invalid; the text has one line for each fault, with its key path."""
 
 
+class InvalidFieldError(RelayError):
+    """A value that was entered for an endpoint is invalid; the text begins with the name of its `field`."""
+
+    def __init__(self, field: str, sentence: str) -> None:
+        super().__init__(f"{field}: {sentence}")
+        self.field = field
+
+
+class UnreadableCredentialsError(RelayError):
+    """The credentials of an endpoint cannot be decrypted, since their key is missing or their row was damaged."""
+
+
 class StoppedError(RelayError):
     """A signal stopped the command before it was finished; the text says what it left unchanged."""
 

@@ -195,12 +195,12 @@ BEGIN
         -- created_at follows the order of ids, as everywhere.
         INSERT INTO outbox.job (id, destination, topic, entity_key, idempotency_key, created_at, run_at, scheduled_at,
                                 priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body,
-                                expires_at)
+                                expires_at, tenant)
         OVERRIDING SYSTEM VALUE
         SELECT w.new_id, b.destination, j.topic, j.entity_key, j.idempotency_key, b.started_at,
                greatest(b.started_at, j.scheduled_at), CASE WHEN j.scheduled_at > now() THEN j.scheduled_at END,
                j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body,
-               j.expires_at
+               j.expires_at, j.tenant
           FROM wanted w
           JOIN outbox.job j ON j.id = w.id
     ),
@@ -334,13 +334,13 @@ AS $$
         -- created_at follows the order of ids, as everywhere.
         INSERT INTO outbox.job (id, destination, redrive, topic, entity_key, idempotency_key, created_at, run_at,
                                 scheduled_at, priority, max_attempts, content_type, traceparent, tracestate, headers,
-                                payload, body, expires_at)
+                                payload, body, expires_at, tenant)
         OVERRIDING SYSTEM VALUE
         SELECT a.new_id, b.destination, j.id = ANY (late_ids), j.topic, j.entity_key, j.idempotency_key,
                b.started_at, greatest(b.started_at, j.scheduled_at),
                CASE WHEN j.scheduled_at > now() THEN j.scheduled_at END,
                j.priority, j.max_attempts, j.content_type, j.traceparent, j.tracestate, j.headers, j.payload, j.body,
-               j.expires_at
+               j.expires_at, j.tenant
           FROM outbox.backfill b
           JOIN assigned a ON a.id = ANY (ids)
           JOIN outbox.job j ON j.id = a.id AND (j.destination = b.source AND j.status <> 'discarded') IS TRUE

@@ -9,7 +9,7 @@
 
 -- Writes an event about a destination for all subscribers except that destination. The destination is the entity key,
 -- so the events about it arrive in order. The function runs as its owner: the relay's role may write these events, and
--- no other jobs.
+-- no other jobs. An endpoint has only events of its own, so that a customer's outage pages nobody.
 --
 -- If the event cannot be written, the transaction goes on without it, and the client gets a warning with the SQLSTATE
 -- 01R00. The transaction fails instead if the setting `outbox.events` is `required`, as in the first try of a settle.
@@ -24,6 +24,9 @@ DECLARE
     event_topic text := 'relay.' || event;
     event_key   text := gen_random_uuid();
 BEGIN
+    IF starts_with(write_event.destination, 'ep.') AND NOT starts_with(event, 'endpoint.') THEN
+        RETURN;
+    END IF;
     INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload)
     SELECT s.name, event_topic, write_event.destination, event_key,
            json_build_object('type', event_topic, 'version', 1, 'timestamp', now(),
@@ -103,6 +106,36 @@ CREATE TRIGGER destination_tell_failure AFTER UPDATE ON outbox.destination
     FOR EACH ROW
     WHEN (OLD.failing <> NEW.failing)
     EXECUTE FUNCTION outbox.tell_failure();
+
+
+-- relay.endpoint.failing, relay.endpoint.recovered and relay.endpoint.disabled
+
+CREATE FUNCTION outbox.tell_endpoint() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET timezone = 'UTC'
+AS $$
+BEGIN
+    IF NEW.failing AND NOT OLD.failing THEN
+        PERFORM outbox.write_event('endpoint.failing', NEW.name, json_build_object(
+                    'tenant', NEW.tenant, 'origin', NEW.origin, 'since', NEW.failing_since, 'why', NEW.failing_why));
+    ELSIF OLD.failing AND NOT NEW.failing THEN
+        PERFORM outbox.write_event('endpoint.recovered', NEW.name, json_build_object(
+                    'tenant', NEW.tenant, 'origin', NEW.origin));
+    END IF;
+    IF NEW.state = 'disabled' AND OLD.state <> 'disabled' THEN
+        PERFORM outbox.write_event('endpoint.disabled', NEW.name, json_build_object(
+                    'tenant', NEW.tenant, 'origin', NEW.origin, 'by', NEW.state_by, 'why', NEW.state_why));
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER endpoint_tell AFTER UPDATE ON outbox.endpoint
+    FOR EACH ROW
+    WHEN (OLD.failing <> NEW.failing OR OLD.state <> NEW.state)
+    EXECUTE FUNCTION outbox.tell_endpoint();
 
 
 -- relay.operation

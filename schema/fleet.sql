@@ -22,6 +22,8 @@ CREATE TABLE outbox.replica (
     fingerprint  text,
     fingerprints jsonb       NOT NULL DEFAULT '{}',
     knows_rules  boolean     NOT NULL DEFAULT false,
+    -- False for a replica of an earlier release, which would take the jobs of endpoints for orphans.
+    knows_endpoints boolean  NOT NULL DEFAULT false,
     CONSTRAINT replica_pkey PRIMARY KEY (name)
 );
 
@@ -95,7 +97,7 @@ COMMENT ON COLUMN outbox.traffic.durations IS
 
 -- Autoscalers call this function. It leaves out the jobs that more replicas would not deliver either: their destination
 -- is paused, no replica sends to it, or a circuit breaker or a limit for all replicas holds it back. The recursion
--- reads only the first row of each range of job_due, so a backlog does not make it slower.
+-- reads only the first row of each range of job_due, so a backlog does not make it slower. It skips the endpoints.
 CREATE FUNCTION outbox.longest_wait_s() RETURNS double precision
     LANGUAGE sql
     STABLE
@@ -116,7 +118,10 @@ AS $$
                SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at
                  FROM outbox.job j
                 WHERE j.status = 'pending'
-                  AND (j.destination, j.priority, (j.attempts > 0)) > (f.destination, f.priority, f.retries)
+                  AND (j.destination, j.priority, (j.attempts > 0))
+                      > (CASE WHEN starts_with(f.destination, 'ep.') THEN outbox.after_endpoints(f.destination)
+                              ELSE f.destination END,
+                         CASE WHEN starts_with(f.destination, 'ep.') THEN -1 ELSE f.priority END::smallint, f.retries)
                 ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
                 LIMIT 1
                ) n

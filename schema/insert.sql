@@ -8,7 +8,7 @@
 --   1. It refuses a value in a column that belongs to the relay.
 --   2. It fills in the defaults.
 --   3. It checks the input.
---   4. It routes a job without a destination to the subscribers of its topic.
+--   4. It routes a job without a destination to the subscribers of its topic, and to the endpoints of its tenant.
 --   5. It checks the row's state, with the rules of job.sql.
 --   6. It wakes the replicas if they are idle.
 
@@ -35,6 +35,7 @@ DECLARE
     broken text;
     doubtful boolean;
     subscribers text[];
+    endpoints text[];
     fault text;
     remedy text;
     idle bigint;
@@ -55,6 +56,7 @@ BEGIN
                 AND (current_setting('outbox.traceparent', true) <> '') IS NOT TRUE
                 AND octet_length(NEW.payload::text) <= 1048576
                 AND (octet_length(NEW.entity_key) <= 512 AND NEW.entity_key <> '') IS NOT FALSE
+                AND (octet_length(NEW.tenant) BETWEEN 1 AND 255) IS NOT FALSE
                 AND octet_length(NEW.idempotency_key) <= 255 AND NEW.idempotency_key <> ''
                 AND NEW.idempotency_key COLLATE "C" !~ '[^A-Za-z0-9_:/=+@-]'
                 AND octet_length(NEW.topic) <= 255 AND NEW.topic COLLATE "C" >= 'A'
@@ -144,12 +146,19 @@ BEGIN
                     THEN 'job_payload_is_at_most_1_mib'
                 WHEN NOT isfinite(NEW.run_at)
                     THEN 'job_run_at_is_finite'
+                WHEN octet_length(NEW.tenant) NOT BETWEEN 1 AND 255
+                    THEN 'job_tenant_is_1_to_255_bytes'
                 WHEN octet_length(NEW.topic) > 255 OR NEW.topic !~ '^[A-Za-z0-9_][A-Za-z0-9_.:/-]*$'
                     THEN 'job_topic_is_dotted_words'
             END;
             IF NEW.destination IS NOT NULL THEN
                 IF octet_length(NEW.destination) > 63 OR NEW.destination !~ '^[a-z0-9][a-z0-9_-]*$' THEN
-                    broken := 'job_destination_is_a_lower_case_name';
+                    -- Only the owner names an endpoint: in a copy that step 4 makes, or in a row of an earlier time.
+                    IF NOT (starts_with(NEW.destination, 'ep.') AND NEW.tenant IS NOT NULL
+                            AND (pg_trigger_depth() > 1 OR NEW.created_at <> now())
+                            AND pg_has_role(current_setting('outbox.inserter'), current_user, 'USAGE')) THEN
+                        broken := 'job_destination_is_a_lower_case_name';
+                    END IF;
                 END IF;
             END IF;
             IF NEW.body IS NOT NULL OR NEW.content_type IS NOT NULL OR NEW.headers IS NOT NULL THEN
@@ -210,8 +219,15 @@ BEGIN
             subscribers := CASE WHEN NEW.entity_key IS NULL OR pg_relation_size('outbox.routing_failure') = 0
                                      OR NOT outbox.awaits_routing(NEW.entity_key)
                                 THEN outbox.subscribers(NEW.topic) END;
+            IF NEW.tenant IS NOT NULL THEN
+                IF subscribers IS NOT NULL THEN
+                    endpoints := outbox.endpoints_of(NEW.tenant, NEW.topic);
+                    subscribers := subscribers || endpoints;
+                END IF;
+            END IF;
         EXCEPTION WHEN OTHERS THEN
             fault := SQLERRM;
+            subscribers := NULL;
         END;
         NEW.destination := subscribers[1];
 
@@ -232,13 +248,20 @@ BEGIN
                 END IF;
             END IF;
             NEW.status := 'unrouted';
+            -- The topic is in the catalogue. Most tenants have no endpoint, so this is no fault.
+            IF endpoints IS NOT NULL THEN
+                NEW.status := 'discarded';
+                NEW.discard_reason := 'no subscriber';
+                NEW.holds_lane := false;
+                NEW.finished_at := now();
+            END IF;
         ELSIF subscribers[2] IS NOT NULL THEN
             INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, run_at, scheduled_at, priority,
                                     max_attempts, content_type, traceparent, tracestate, headers, payload, body,
-                                    expires_at)
+                                    expires_at, tenant)
             SELECT unnest(subscribers[2:]), NEW.topic, NEW.entity_key, NEW.idempotency_key, NEW.run_at,
                    NEW.scheduled_at, NEW.priority, NEW.max_attempts, NEW.content_type, NEW.traceparent, NEW.tracestate,
-                   NEW.headers, NEW.payload, NEW.body, NEW.expires_at;
+                   NEW.headers, NEW.payload, NEW.body, NEW.expires_at, NEW.tenant;
         END IF;
     END IF;
 
@@ -405,8 +428,9 @@ END
 $$;
 
 -- Routes unrouted jobs as the trigger does: the row becomes the first subscriber's job and keeps its id, and the others
--- get copies with new ids. A job without a subscriber stays as it is. `run_at` is kept, so a job takes the place in the
--- queue that it would have had. The function runs as its owner, because the relay's role may not insert jobs.
+-- get copies with new ids. A job without a subscriber stays as it is, unless the trigger would discard it. `run_at` is
+-- kept, so a job takes the place in the queue that it would have had. The function runs as its owner, because the relay's
+-- role may not insert jobs.
 --
 -- It waits for locked rows. Two calls at once lock in the order of ids before they draw any, so the copies of a lane
 -- are in the order of its jobs, whichever call makes them.
@@ -417,8 +441,9 @@ CREATE FUNCTION outbox.route_unrouted(ids bigint[]) RETURNS TABLE (id bigint, de
     SET search_path = pg_catalog, pg_temp
 AS $$
     WITH wanted AS MATERIALIZED (
-        SELECT w.id, outbox.subscribers(w.topic) AS names
+        SELECT w.id, outbox.subscribers(w.topic) || e.names AS names, e.names IS NOT NULL AS in_catalogue
           FROM outbox.job w
+         CROSS JOIN LATERAL outbox.endpoints_of(w.tenant, w.topic) AS e (names)
          WHERE w.id = ANY (route_unrouted.ids) AND w.status = 'unrouted'
          ORDER BY w.id
     ),
@@ -428,13 +453,18 @@ AS $$
          CROSS JOIN LATERAL (
                SELECT k.* FROM outbox.job k WHERE k.id = w.id AND k.status = 'unrouted' FOR UPDATE
                ) j
-         WHERE cardinality(w.names) > 0
+         WHERE cardinality(w.names) > 0 OR w.in_catalogue
     ),
     routed AS (
         UPDATE outbox.job j
            SET status = 'pending',
                destination = (SELECT l.names[1] FROM locked l WHERE l.id = j.id)
-         WHERE j.id = ANY (ARRAY(SELECT l.id FROM locked l))
+         WHERE j.id = ANY (ARRAY(SELECT l.id FROM locked l WHERE cardinality(l.names) > 0))
+    ),
+    unwanted AS (
+        UPDATE outbox.job j
+           SET status = 'discarded', discard_reason = 'no subscriber', holds_lane = false, finished_at = now()
+         WHERE j.id = ANY (ARRAY(SELECT l.id FROM locked l WHERE cardinality(l.names) = 0))
     ),
     -- An unrouted job does not expire, so its row may be gone.
     noted AS (
@@ -445,15 +475,15 @@ AS $$
     copied AS (
         INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, created_at, run_at, scheduled_at,
                                 priority, max_attempts, content_type, traceparent, tracestate, headers, payload, body,
-                                expires_at)
+                                expires_at, tenant)
         SELECT n.name, l.topic, l.entity_key, l.idempotency_key, l.created_at, l.run_at, l.scheduled_at,
                l.priority, l.max_attempts, l.content_type, l.traceparent, l.tracestate, l.headers, l.payload, l.body,
-               l.expires_at
+               l.expires_at, l.tenant
           FROM locked l
          CROSS JOIN unnest(l.names[2:]) AS n (name)
          ORDER BY l.id, n.name
     )
-    SELECT l.id, l.names FROM locked l
+    SELECT l.id, l.names FROM locked l WHERE cardinality(l.names) > 0
 $$;
 
 COMMENT ON FUNCTION outbox.route_unrouted IS 'Sends unrouted jobs on to those who subscribe by now.';
@@ -489,7 +519,8 @@ CREATE FUNCTION outbox.enqueue_ordered(
     content_type    text        DEFAULT NULL,
     traceparent     text        DEFAULT NULL,
     tracestate      text        DEFAULT NULL,
-    expires_at      timestamptz DEFAULT NULL
+    expires_at      timestamptz DEFAULT NULL,
+    tenant          text        DEFAULT NULL
 ) RETURNS bigint
     LANGUAGE sql
     VOLATILE
@@ -497,11 +528,11 @@ CREATE FUNCTION outbox.enqueue_ordered(
 AS $$
     SELECT pg_advisory_xact_lock(hashtextextended(enqueue_ordered.entity_key, 7236828793));
     INSERT INTO outbox.job (topic, entity_key, payload, destination, idempotency_key, run_at, priority, max_attempts,
-                            headers, body, content_type, traceparent, tracestate, expires_at)
+                            headers, body, content_type, traceparent, tracestate, expires_at, tenant)
     VALUES (enqueue_ordered.topic, enqueue_ordered.entity_key, enqueue_ordered.payload, enqueue_ordered.destination,
             enqueue_ordered.idempotency_key, enqueue_ordered.run_at, enqueue_ordered.priority,
             enqueue_ordered.max_attempts, enqueue_ordered.headers, enqueue_ordered.body, enqueue_ordered.content_type,
-            enqueue_ordered.traceparent, enqueue_ordered.tracestate, enqueue_ordered.expires_at)
+            enqueue_ordered.traceparent, enqueue_ordered.tracestate, enqueue_ordered.expires_at, enqueue_ordered.tenant)
     RETURNING id;
 $$;
 

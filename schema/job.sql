@@ -52,6 +52,9 @@ CREATE TABLE outbox.job (
     superseded_by   bigint,
     revived         boolean,
 
+    -- The customer whose endpoints get the job (endpoints.sql).
+    tenant          text,
+
     CONSTRAINT job_pkey PRIMARY KEY (id)
 ) WITH (
     -- Each page has room for the new versions of its rows that the claim and the settle write.
@@ -86,9 +89,10 @@ COMMENT ON COLUMN outbox.job.scheduled_at IS
 COMMENT ON COLUMN outbox.job.reported_at IS 'When an event was written because this dead job holds back others.';
 COMMENT ON COLUMN outbox.job.expires_at IS 'No request starts after this time, unless the job is revived.';
 COMMENT ON COLUMN outbox.job.discard_reason IS
-    'The rule that has discarded the job: expired, superseded or filtered. Null if a person has.';
+    'Why the relay has discarded the job, such as expired, superseded or filtered. Null if a person has.';
 COMMENT ON COLUMN outbox.job.superseded_by IS 'The later job of the lane for which this one was discarded.';
 COMMENT ON COLUMN outbox.job.revived IS 'True once a person has replayed or redriven the job; no rule applies to it.';
+COMMENT ON COLUMN outbox.job.tenant IS 'The application''s id of a customer. Only its endpoints can get the job.';
 
 
 -- Rules for every row

@@ -32,7 +32,7 @@ GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 -- A producer inserts jobs and reads their ids. It cannot read a payload, or change or delete a job.
 
 GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at, priority,
-              max_attempts, traceparent, tracestate, expires_at),
+              max_attempts, traceparent, tracestate, expires_at, tenant),
       SELECT (id)
    ON outbox.job TO outbox_producer;
 
@@ -74,10 +74,30 @@ GRANT EXECUTE ON FUNCTION
     outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids
    TO outbox_relay;
 
+-- It adds and deletes endpoints only through the functions that applications use.
+GRANT SELECT, INSERT, UPDATE         ON outbox.endpoint_setting TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.topic            TO outbox_relay;
+GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.endpoint_chore   TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.tenant_allowance TO outbox_relay;
+
+GRANT EXECUTE ON FUNCTION
+    outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint,
+    outbox.endpoints_of, outbox.endpoint_version, outbox.first_run_at, outbox.after_endpoints
+   TO outbox_relay;
+
 
 -- outbox_reader: support staff and autoscalers
 --
--- The role reads every table, and so also the payloads.
+-- The role reads every table, and so also the payloads, but not the credentials of endpoints.
 
 GRANT SELECT ON ALL TABLES IN SCHEMA outbox TO outbox_reader;
+REVOKE SELECT ON outbox.endpoint FROM outbox_reader;
+GRANT SELECT (name, tenant, slot, idempotency_key, created_at, description, topics, filter, on_dead, origin, key_id,
+              fault, state, state_since, state_by, state_why, missed_from, missed_until, version, changed, failures,
+              failing_since, failing_why, failed_at, retry_at, failed_for_s, failing, probing, probe_at)
+   ON outbox.endpoint TO outbox_reader;
 GRANT EXECUTE ON FUNCTION outbox.longest_wait_s TO outbox_reader;
+
+-- outbox.longest_wait_s calls this function with its caller's privileges.
+GRANT EXECUTE ON FUNCTION outbox.after_endpoints TO PUBLIC, outbox_reader;

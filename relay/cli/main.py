@@ -116,7 +116,8 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
     """Migrate the database to this version's schema. Several processes may run it at the same time.
 
     The database user must own schema outbox, or be allowed to create it and the roles outbox_producer, outbox_relay
-    and outbox_reader.
+    and outbox_reader. If the configuration has the section endpoints, it also builds two indexes and creates the role
+    outbox_endpoints.
 
     \b
     Example: relay migrate --check || relay migrate
@@ -124,12 +125,17 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
     if sql:
         click.echo(upgrade.script(after), nl=False)
         return 0
-    dsn = load_settings(context).database.current_dsn()
+    settings = load_settings(context)
+    dsn = settings.database.current_dsn()
     if only_check:
         comparison = await migrations.compare(dsn)
         click.echo(comparison.sentence)
         return 0 if comparison.verdict == "same" else 1
-    await migrations.migrate(dsn, tell=lambda text: click.echo("\n".join(map(escaped, text.split("\n")))))
+    await migrations.migrate(
+        dsn,
+        endpoints=settings.endpoints.is_present,
+        tell=lambda text: click.echo("\n".join(map(escaped, text.split("\n")))),
+    )
     return 0
 
 
@@ -142,20 +148,22 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
 
     Run it at each deploy: replicas do not register their destinations. It changes nothing if the registry has a higher
     registry.generation than this configuration, or if a destination has max_age_s, latest_only or a filter while a
-    replica of an earlier release runs.
+    replica of an earlier release runs. With the section endpoints, it also writes their catalogue of topics.
 
     \b
     Example: relay sync --retire old-search
     """
     settings = load_settings(context)
-    destinations = settings.resolved_destinations()
-    if not destinations and not retire:
+    destinations, policy = settings.resolved_destinations(), settings.resolved_endpoints()
+    if not destinations and not retire and policy is None:
         raise ConfigError(
             "destinations: none is configured; the configuration file is --config, RELAY_CONFIG or ./relay.yaml"
         )
     async with open_database(settings) as database:
         registry = Destinations(database, actor=actor())
-        synced = await registry.sync(destinations, generation=settings.registry.generation, retire=retire)
+        synced = await registry.sync(
+            destinations, generation=settings.registry.generation, retire=retire, endpoints=policy
+        )
         served = await registry.served()
     click.echo(output.as_json(synced) if as_json else output.sync_text(synced))
     for name in synced.registered:

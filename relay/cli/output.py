@@ -58,6 +58,7 @@ def sync_text(synced: Synced) -> str:
         f"{word}: {', '.join(names) or 'no change'}"
         for word, names in (("registered", synced.registered), ("retired", synced.retired))
     ]
+    lines += ["endpoints: the catalogue and the settings are written"] if synced.catalogue else []
     lines += [
         f"{name} is registered but not configured; `relay sync --retire {name}` stops routing to it"
         for name in synced.not_configured

@@ -15,7 +15,7 @@ from relay.errors import ConfigError
 from relay.model import destination as model
 
 # A replica uses these sections only when it starts.
-NEED_RESTART = ("database", "replica", "tracing", "web")
+NEED_RESTART = ("database", "endpoints", "replica", "tracing", "web")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
     for destination in configuration.destinations:
         keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
         # These follow from other keys.
-        del keys["withheld"], keys["oauth2"]
+        del keys["withheld"], keys["oauth2"], keys["tenancy"]
         if auth := configuration.settings.destinations[destination.name].auth:
             del keys["headers"]["Authorization"]
             keys["auth"] = auth.model_dump()

@@ -3,10 +3,12 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from relay.config.destinations import Defaults, DestinationSettings
+from relay.config.destinations import Defaults, DestinationSettings, Retry
 from relay.config.dsn import holds_secret
+from relay.config.endpoints import EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import REFERENCE, Secret, text_of
+from relay.config.sections import ReplicaSection
 from relay.config.url import host, is_loopback
 from relay.rules.egress import is_address, refusal
 
@@ -30,14 +32,10 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
             yield KeyProblem(("database", "password"), text, ("database", key))
     for path, each in _webhooks(settings):
         yield from _inheritable(each, path)
-        deadline: KeyPath = (*path, "deadline_s")
-        for key, limit_s, margin_s in (
-            ("lease_s", replica.lease_s, LEASE_MARGIN_S),
-            ("drain_s", replica.drain_s, SETTLE_MARGIN_S),
-        ):
-            if each.deadline_s + margin_s >= limit_s:
-                text = f"{each.deadline_s:g} s + {margin_s} s must be less than {{other}}, {limit_s:g} s"
-                yield KeyProblem(deadline, text, ("replica", key))
+        yield from _deadline(each.deadline_s, (*path, "deadline_s"), replica)
+    if settings.endpoints.is_present:
+        yield from _endpoints(settings.endpoints)
+        yield from _deadline(settings.endpoints.deadline_s, ("endpoints", "deadline_s"), replica)
     if replica.drain_s + STOP_MARGIN_S > replica.termination_grace_s:
         text = f"{replica.drain_s:g} s + {STOP_MARGIN_S} s must be at most {{other}}, {replica.termination_grace_s:g} s"
         yield KeyProblem(("replica", "drain_s"), text, ("replica", "termination_grace_s"))
@@ -48,6 +46,30 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
         yield from _own(destination, ("destinations", name))
 
 
+def _deadline(deadline_s: float, path: KeyPath, replica: ReplicaSection) -> Iterator[KeyProblem]:
+    for key, limit_s, margin_s in (
+        ("lease_s", replica.lease_s, LEASE_MARGIN_S),
+        ("drain_s", replica.drain_s, SETTLE_MARGIN_S),
+    ):
+        if deadline_s + margin_s >= limit_s:
+            text = f"{deadline_s:g} s + {margin_s} s must be less than {{other}}, {limit_s:g} s"
+            yield KeyProblem(path, text, ("replica", key))
+
+
+def _retry(retry: Retry, path: KeyPath) -> Iterator[KeyProblem]:
+    if retry.cap_s < retry.base_s:
+        text = f"{retry.cap_s:g} s is less than {{other}}, {retry.base_s:g} s"
+        yield KeyProblem((*path, "cap_s"), text, (*path, "base_s"))
+
+
+def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
+    if not section.keys:
+        yield KeyProblem(("endpoints", "keys"), f"no key: list one from `openssl rand -base64 32`, as {REFERENCE}")
+    if not section.topics:
+        yield KeyProblem(("endpoints", "topics"), "no topic: list those that customers may receive")
+    yield from _retry(section.retry, ("endpoints", "retry"))
+
+
 def _webhooks(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:
     yield ("defaults",), settings.defaults
     for name, destination in settings.destinations.items():
@@ -56,9 +78,7 @@ def _webhooks(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:
 
 def _inheritable(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
     """Check the keys that `defaults` and destinations have in common."""
-    if each.retry.cap_s < each.retry.base_s:
-        text = f"{each.retry.cap_s:g} s is less than {{other}}, {each.retry.base_s:g} s"
-        yield KeyProblem((*path, "retry", "cap_s"), text, (*path, "retry", "base_s"))
+    yield from _retry(each.retry, (*path, "retry"))
     if each.tls.client_key_file and not each.tls.client_certificate_file:
         text = f"{each.tls.client_key_file} has no certificate; {{other}} is not set"
         yield KeyProblem((*path, "tls", "client_key_file"), text, (*path, "tls", "client_certificate_file"))

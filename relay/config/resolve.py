@@ -1,15 +1,19 @@
 """Turns settings into the plain values that the relay uses: secrets, headers and certificates are read and checked."""
 
 import hashlib
+import json
 from pathlib import Path
 
 from relay.config import credentials
 from relay.config.destinations import DestinationSettings
+from relay.config.endpoints import EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
+from relay.config.keyring import key_bytes
 from relay.config.secrets import Secret
 from relay.config.sections import WebSection
 from relay.config.url import proxy_url
 from relay.model import destination as model
+from relay.model.endpoint import CatalogueTopic, EndpointPolicy
 from relay.rules.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
@@ -17,6 +21,11 @@ _UNCHANGED = (
     *("topics", "deadline_s", "connect_timeout_s", "connection_max_age_s", "max_in_flight", "rate_per_s"),
     *("max_in_flight_total", "rate_per_s_total", "permanent_statuses", "on_dead", "key_form", "key_suffix", "egress"),
     *("failing_after_s", "pause_after_s", "blocked_after_s", "max_age_s", "latest_only", "filter"),
+)
+_OF_EACH_ENDPOINT = ("deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s")
+_OF_ALL_ENDPOINTS = (
+    *("reveal", "enabled", "insecure_http", "max_per_tenant", "max_in_flight_per_tenant", "probe_cap_s"),
+    *("disable_after_s", "discard_after_s", "rotation_overlap_s", "tests_per_hour", "resends_per_hour"),
 )
 
 
@@ -36,6 +45,37 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         retention=model.Keep(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
         **unchanged,
+    )
+
+
+def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> EndpointPolicy:
+    """Return the section as a plain value; adds a problem for each key or file that is unusable."""
+    keys = []
+    for index, secret in enumerate(section.keys):
+        try:
+            keys.append(key_bytes(secret.text()))
+        except ValueError as error:
+            problems.append(KeyProblem(("endpoints", "keys", index), secret.fault or f"{secret.origin}: {error}"))
+    ca_file = section.tls.ca_file
+    if ca_file and (fault := _unreadable(ca_file)):
+        problems.append(KeyProblem(("endpoints", "tls", "ca_file"), fault))
+    template = model.Destination(
+        name="endpoints",
+        url="",
+        retry=model.RetryPolicy(**section.retry.model_dump()),
+        tls=model.Tls(**section.tls.model_dump(), contents=(("ca_file", file_digest(ca_file)),) if ca_file else ()),
+        **{key: getattr(section, key) for key in _OF_EACH_ENDPOINT},
+    )
+    topics = [
+        CatalogueTopic(name, each.description, None if each.example is None else json.dumps(each.example))
+        for name, each in section.topics.items()
+    ]
+    return EndpointPolicy(
+        keys=tuple(keys),
+        topics=tuple(topics),
+        template=template,
+        signatures=tuple(model.Signature(secret=b"", **each.model_dump()) for each in section.signatures),
+        **{key: getattr(section, key) for key in _OF_ALL_ENDPOINTS},
     )
 
 

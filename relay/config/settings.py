@@ -7,8 +7,9 @@ from pydantic import Field, PrivateAttr, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
 from relay.config.destinations import Defaults, DestinationSettings
+from relay.config.endpoints import EndpointsSection
 from relay.config.errors import KeyProblem, Origin
-from relay.config.resolve import resolve_destination, resolve_tokens
+from relay.config.resolve import resolve_destination, resolve_endpoints, resolve_tokens
 from relay.config.sections import (
     DatabaseSection,
     LogSection,
@@ -20,6 +21,7 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
+from relay.model.endpoint import EndpointPolicy
 
 
 class Settings(BaseSettings):
@@ -43,6 +45,7 @@ class Settings(BaseSettings):
     log: LogSection = LogSection()
     defaults: Defaults = Defaults()
     destinations: dict[Name, DestinationSettings] = Field(default={})
+    endpoints: EndpointsSection = EndpointsSection()
     _origin: Origin = PrivateAttr(default_factory=Origin)
     _broken: tuple[KeyProblem, ...] = PrivateAttr(default=())
     _files: frozenset[str] | None = PrivateAttr(default=None)
@@ -133,6 +136,17 @@ class Settings(BaseSettings):
         resolved = [resolve_destination(name, each, problems) for name, each in self.destinations.items()]
         usable = self.without(problems).destinations
         return tuple(each for each in resolved if each.name in usable), (*self._broken, *problems)
+
+    def resolved_endpoints(self) -> EndpointPolicy | None:
+        """Return the section `endpoints` with its keys read and checked; None if it is absent.
+
+        Raises ConfigError with one line for each key or file that cannot be used.
+        """
+        problems: list[KeyProblem] = []
+        policy = resolve_endpoints(self.endpoints, problems) if self.endpoints.is_present else None
+        if problems:
+            raise self._origin.error(problems)
+        return policy
 
     def resolved_tokens(self) -> dict[model.Role, str]:
         """Return the tokens of the dashboard and the API that are set, by role.

@@ -50,6 +50,12 @@ def proxy_url(text: str) -> str:
     return text
 
 
+def normalized(url: str) -> str:
+    """Return a valid URL as it is sent: in ASCII, without a default port, and with a path."""
+    read = httpx.URL(url)
+    return f"{read.scheme}://{read.netloc.decode('ascii')}{read.raw_path.decode('ascii')}"
+
+
 def host(url: str) -> str:
     """Return the host of a URL: a name in ASCII, or an address without brackets."""
     return httpx.URL(url).raw_host.decode("ascii")

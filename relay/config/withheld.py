@@ -8,10 +8,7 @@ from urllib.parse import unquote
 
 from relay.config.destinations import Auth, DestinationSettings
 from relay.config.secrets import Secret, text_of
-from relay.rules.redact import CREDENTIAL_LENGTH
-
-# A reference can also hold a setting such as `live`. Withholding that would garble responses.
-_SHORTEST_VALUE = 6
+from relay.rules.redact import CREDENTIAL_LENGTH, SHORTEST_VALUE, url_parts
 
 
 def withheld(settings: DestinationSettings) -> tuple[str, ...]:
@@ -26,17 +23,8 @@ def withheld(settings: DestinationSettings) -> tuple[str, ...]:
         found.update(_proxy(text_of(settings.proxy)))
     # Signing secrets are never sent, but the receiver has them, and its debug page may list its settings.
     found.update(text_of(each).partition("_")[2] for each in settings.secrets)
-    found.update(key for each in settings.signatures if len(key := text_of(each.secret)) >= _SHORTEST_VALUE)
+    found.update(key for each in settings.signatures if len(key := text_of(each.secret)) >= SHORTEST_VALUE)
     return tuple(sorted(found - {""}))
-
-
-def url_parts(url: str) -> list[str]:
-    """Return what a receiver may repeat of a secret URL: all that follows the host, and each long word in it."""
-    rest = url.partition("://")[2]
-    found = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= CREDENTIAL_LENGTH}
-    if target := rest.partition("/")[2]:
-        found.add(f"/{target}")
-    return sorted(found | {unquote(each) for each in found})
 
 
 def _header(name: str, value: str) -> Iterator[str]:
@@ -47,7 +35,7 @@ def _header(name: str, value: str) -> Iterator[str]:
             with contextlib.suppress(ValueError):
                 user, _, password = base64.b64decode(rest).decode().partition(":")
                 yield from _basic(user, password)
-    elif len(value) >= _SHORTEST_VALUE:
+    elif len(value) >= SHORTEST_VALUE:
         yield value
     # A receiver may repeat one cookie, or one parameter.
     yield from (word for word in re.split(r'[\s;,="]', value) if len(word) >= CREDENTIAL_LENGTH)

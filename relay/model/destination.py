@@ -1,5 +1,6 @@
 """A destination as configured: plain values with every default and secret resolved."""
 
+import math
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -9,6 +10,7 @@ OnDead = Literal["block", "skip"]
 Role = Literal["viewer", "admin"]
 KeyForm = Literal["plain", "structured"]
 AuthStyle = Literal["header", "header_unencoded", "body"]
+Revealed = Literal["trace_context", "headers", "sequence"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +88,23 @@ class OAuth2:
 
 
 @dataclass(frozen=True, slots=True)
+class Tenancy:
+    """What a destination has in addition if it is a tenant's endpoint, as of this `version` of its row.
+
+    Its last `failures` attempts have failed. While it is `probing`, a failed attempt is not charged. It gets only those
+    headers about the operator that are in `reveal`. One of its secrets stops signing at `until_epoch_s`.
+    """
+
+    tenant: str
+    version: int
+    failures: int = 0
+    probing: bool = False
+    reveal: frozenset[Revealed] = frozenset()
+    secret_texts: tuple[str, ...] = field(default=(), repr=False)
+    until_epoch_s: float = math.inf
+
+
+@dataclass(frozen=True, slots=True)
 class Destination:
     """A webhook.
 
@@ -125,3 +144,4 @@ class Destination:
     max_age_s: float | None = None
     latest_only: tuple[str, ...] = ()
     filter: Filter | None = None
+    tenancy: Tenancy | None = None

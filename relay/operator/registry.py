@@ -12,7 +12,9 @@ from relay.database.store.bisect import bisect
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
 from relay.model.destination import Destination
+from relay.model.endpoint import EndpointPolicy
 from relay.operator.backfill_state import being_backfilled
+from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
 from relay.operator.leftovers import Inherited, Remaining, remaining
 from relay.operator.status import Forecast, Status, forecast, status
 from relay.rules.discard import rules_of
@@ -52,6 +54,7 @@ class Synced:
     `locked` destinations are unchanged, because another session holds their row locks. `not_configured` destinations
     are registered, but missing from the configuration. `left` tells what remains of each destination to retire, even
     if it was retired before. `inherited` has the jobs that were there for a name before it was registered now.
+    `catalogue` says whether the topics or settings of endpoints were changed.
     """
 
     registered: list[str]
@@ -60,6 +63,7 @@ class Synced:
     not_configured: list[str]
     left: list[Remaining]
     inherited: list[Inherited]
+    catalogue: bool = False
 
 
 class Destinations:
@@ -74,12 +78,19 @@ class Destinations:
         [rows] = await self._database.transact(("registry", {}))
         return _registered(rows)
 
-    async def sync(self, destinations: Sequence[Destination], *, generation: int, retire: Sequence[str]) -> Synced:
+    async def sync(
+        self,
+        destinations: Sequence[Destination],
+        *,
+        generation: int,
+        retire: Sequence[str],
+        endpoints: EndpointPolicy | None = None,
+    ) -> Synced:
         """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
 
         Other destinations stay as they are. Raises RelayError and changes nothing if the registry has a higher
         generation, if a destination to retire is still configured or was never registered, or if a live replica would
-        ignore the rules of a destination.
+        ignore the rules of a destination or the `endpoints`.
         """
         configured = {d.name: d for d in destinations}
         deploy = {"generation": generation, "actor": self._actor}
@@ -103,6 +114,8 @@ class Destinations:
         before = await self.registered()
         _refuse(set(configured), before, generation, retire)
         await self.refuse_ignored_rules(destinations)
+        if endpoints is not None:
+            await refuse_obstacle(self._database, endpoints, generation=generation)
         # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
         inherited = await self._inherited(_new_names(destinations, before))
         locked: list[str] = []
@@ -115,6 +128,8 @@ class Destinations:
             not_configured=sorted(others),
             left=remaining(await self.status(), retire) if retire else [],
             inherited=[each for each in inherited if each.destination in changed],
+            catalogue=endpoints is not None
+            and await sync_catalogue(self._database, endpoints, generation=generation, actor=self._actor),
         )
 
     async def ignored_rules(self, destinations: Sequence[Destination]) -> str | None:

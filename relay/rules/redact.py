@@ -13,12 +13,14 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from operator import eq
 from typing import NamedTuple
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from relay.model.delivery import Answer, Result
 from relay.model.destination import Destination
 
 CREDENTIAL_LENGTH = 12  # a word with this many characters or more may be a credential
+# A secret value can also be a setting such as `live`. Withholding that would garble responses.
+SHORTEST_VALUE = 6
 
 _WITHHELD = b"[withheld]"
 _MOST_BYTES = 4096  # of outbox.attempt.response; a short credential is replaced by a longer text
@@ -51,6 +53,19 @@ def credentials(destination: Destination, result: Result | None = None) -> Itera
     yield from (word for _, value in destination.headers for word in value.split() if len(word) >= CREDENTIAL_LENGTH)
     if isinstance(result, Answer):
         yield result.access_token
+    if destination.tenancy is not None:
+        yield from url_parts(destination.url)
+        yield from (value for _, value in destination.headers if len(value) >= SHORTEST_VALUE)
+        yield from (text.removeprefix("whsec_") for text in destination.tenancy.secret_texts)
+
+
+def url_parts(url: str) -> list[str]:
+    """Return what a receiver may repeat of a secret URL: all that follows the host, and each long word in it."""
+    rest = url.partition("://")[2]
+    found = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= CREDENTIAL_LENGTH}
+    if target := rest.partition("/")[2]:
+        found.add(f"/{target}")
+    return sorted(found | {unquote(each) for each in found})
 
 
 def redacted(body: bytes, withheld: Iterable[str]) -> bytes:

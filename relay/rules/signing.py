@@ -12,6 +12,7 @@ from relay.model.destination import PrivateKey, Signature
 _HMAC = "whsec_"
 _ED25519 = "whsk_"
 _FIELD = re.compile(r"\{(\w*)\}")
+_ENDPOINT_SECRET = re.compile(r"(?:whsec_|(?!whsec_))[!-~]{8,256}")
 _FIELDS = ("body", "timestamp", "id")
 
 
@@ -38,6 +39,18 @@ def secret_bytes(text: str) -> bytes:
     if not 24 <= len(secret) <= 64:
         raise ValueError(f"the signing secret has {len(secret)} bytes; it must have 24 to 64")
     return secret
+
+
+def endpoint_key(text: str) -> bytes:
+    """Return the key in an endpoint's secret. One that was imported from another sender may be any text.
+
+    Raises ValueError with the reason, but never with the value.
+    """
+    if not _ENDPOINT_SECRET.fullmatch(text):
+        raise ValueError("expected 8 to 256 visible ASCII characters")
+    if text.startswith((_ED25519, "whpk_")):
+        raise ValueError("this is a key for ed25519; endpoints are signed with an HMAC")
+    return _decoded(text.removeprefix(_HMAC), _HMAC) if text.startswith(_HMAC) else text.encode()
 
 
 def public_key(key: PrivateKey) -> str:

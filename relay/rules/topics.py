@@ -18,3 +18,8 @@ def matches(patterns: Iterable[str], topic: str) -> bool:
         not is_event_topic(topic) if each == "*" else topic.startswith(each[:-1]) if each[-1] == "*" else topic == each
         for each in patterns
     )
+
+
+def patterns_of(topic: str) -> list[str]:
+    """Returns every pattern that matches a topic which is not the relay's."""
+    return [topic, "*", *(topic[: found.end()] + "*" for found in re.finditer(r"\.", topic))]

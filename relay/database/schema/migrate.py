@@ -12,6 +12,7 @@ from relay.database.connection.faults import LOGIN_REFUSED
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import server_name
 from relay.database.schema.blockers import blockers_reported
+from relay.database.schema.endpoint_setup import set_up_endpoints
 from relay.database.schema.migration import Comparison, Migration, judge, migrations
 from relay.database.schema.preflight import (
     HIDDEN,
@@ -44,9 +45,15 @@ _SHOWN = 20
 
 
 async def migrate(
-    dsn: str, wanted: tuple[Migration, ...] | None = None, *, tell: Callable[[str], None] = lambda _: None
+    dsn: str,
+    wanted: tuple[Migration, ...] | None = None,
+    *,
+    endpoints: bool = False,
+    tell: Callable[[str], None] = lambda _: None,
 ) -> list[str]:
     """Applies the missing migrations and returns their names. `tell` gets a line for each result and for each wait.
+
+    With `endpoints` it also builds what only endpoints need; see `relay.database.schema.endpoint_setup`.
 
     Any number of processes may call this at once. One of them applies the migrations, while a second connection holds
     an advisory lock. The others poll for that lock instead of waiting for it in a statement: a waiting statement has a
@@ -65,11 +72,13 @@ async def migrate(
                 async with guard.transaction():
                     [(is_locked,)] = await (await guard.execute(SQL["migration_lock"])).fetchall()
                     if is_locked:
-                        return await _upgrade(worker, wanted, tell)
+                        return await _upgrade(worker, wanted, tell, endpoints=endpoints)
                 await asyncio.sleep(random.uniform(0.05, 0.15))
 
 
-async def _upgrade(worker: AsyncConnection, wanted: tuple[Migration, ...], tell: Callable[[str], None]) -> list[str]:
+async def _upgrade(
+    worker: AsyncConnection, wanted: tuple[Migration, ...], tell: Callable[[str], None], *, endpoints: bool
+) -> list[str]:
     found = await preflight(worker)
     refuse_database(found)
     applied = await _applied(worker, found, wanted)
@@ -87,7 +96,9 @@ async def _upgrade(worker: AsyncConnection, wanted: tuple[Migration, ...], tell:
     # Only the grants of this version's schema are known.
     comparison, _ = await _compare(worker, migrations())
     same = comparison.verdict == "same"
-    if not (same and await restore_grants(worker, tell)) and not missing:
+    restored = same and await restore_grants(worker, tell)
+    built = endpoints and await set_up_endpoints(worker, tell)
+    if not (missing or restored or built):
         tell("nothing to do")
     return [m.name for m in missing]
 

@@ -35,6 +35,7 @@ _KINDS: Mapping[str, Schema] = {
         "anyOf": [{"type": "string", "pattern": "^[Hh][Tt][Tt][Pp][Ss]?://"}, {"$ref": "#/definitions/reference"}]
     },
     "topic, `prefix.*` or `*`": _TEXT,
+    "JSON value": {"type": ["object", "array", "string", "number", "boolean", "null"]},
     "filter": {"anyOf": [{"$ref": "#/definitions/filter"}, {"type": "null"}]},
     "any, public, list of networks": {
         "anyOf": [{"enum": ["any", "public"]}, {"type": "array", "minItems": 1, "items": _TEXT}]

@@ -8,11 +8,10 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
-from relay.config.withheld import url_parts
 from relay.model.delivery import Answer
 from relay.model.destination import Destination
 from relay.rules.decide import decide
-from relay.rules.redact import redacted
+from relay.rules.redact import redacted, url_parts
 from tests.unit.rules.test_decide import JOB
 
 SECRET = 'pä"ss /w+rd&<0123>='

@@ -161,10 +161,11 @@ def _rows(section: Schema, sections: Mapping[str, Schema], prefix: str, above: s
     """Yield the rows of a section's keys; `prefix` is that of their variables, `above` the path of the section."""
     required = section.get("required", [])
     for key, schema in section["properties"].items():
-        # The schema of a mapping, of one that may be left out, or of a list of mappings.
-        options = (schema, *schema.get("anyOf", ()), schema.get("items", {}))
+        # The schema of a mapping, of one that may be left out, or of a list or a mapping of mappings.
+        named = schema.get("additionalProperties") or {}
+        options = (schema, *schema.get("anyOf", ()), schema.get("items", {}), named)
         if name := "".join(option.get("$ref", "") for option in options).rpartition("/")[2]:
-            kind, below = ("list of mappings", "[].") if "items" in schema else ("mapping", ".")
+            kind, below = ("list of mappings", "[].") if "items" in schema else ("mapping", ".NAME." if named else ".")
             yield f"| `{above}{key}` | {kind}{_variable(prefix, key)} | | {sections[name]['description']} |"
             yield from _rows(sections[name], sections, "", f"{above}{key}{below}")
             continue

@@ -88,6 +88,8 @@ SELECT 'index', r.relname,
        concat(pg_get_indexdef(i.indexrelid), CASE WHEN NOT i.indisvalid THEN ', half built' END)
   FROM relation r
   JOIN pg_index i ON i.indexrelid = r.oid
+ -- No migration builds these two; see endpoint_indexes.sql.
+ WHERE r.relname NOT IN ('job_tenant', 'job_endpoint_due')
  UNION ALL
 SELECT 'trigger', concat(r.relname, '.', t.tgname),
        concat(pg_get_triggerdef(t.oid), CASE t.tgenabled WHEN 'O' THEN '' ELSE ', not enabled for every session' END)

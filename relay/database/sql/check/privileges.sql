@@ -17,6 +17,11 @@ WITH needed AS (
                    ('replay_job', 'SELECT INSERT UPDATE DELETE'),
                    ('routing_failure', 'SELECT DELETE'),
                    ('expiry', 'SELECT INSERT UPDATE DELETE'),
+                   ('endpoint', 'SELECT UPDATE'),
+                   ('endpoint_setting', 'SELECT INSERT UPDATE'),
+                   ('endpoint_chore', 'SELECT INSERT UPDATE DELETE'),
+                   ('topic', 'SELECT INSERT UPDATE DELETE'),
+                   ('tenant_allowance', 'SELECT INSERT UPDATE DELETE'),
                    ('traffic', 'SELECT INSERT UPDATE DELETE')) AS t (name, privileges)
      UNION ALL
     SELECT 'SELECT on sequences outbox.job_id_seq and outbox.operation_id_seq',

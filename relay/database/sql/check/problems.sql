@@ -15,7 +15,8 @@ WITH relay_table AS (
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
-                         'backfill', 'backfill_job', 'traffic', 'routing_failure', 'expiry', 'migration')
+                         'backfill', 'backfill_job', 'traffic', 'routing_failure', 'expiry', 'migration', 'endpoint',
+                         'endpoint_setting', 'endpoint_chore', 'topic', 'tenant_allowance')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -82,7 +83,9 @@ SELECT f.kind, f.on_table, f.name, f.stops
           FROM (VALUES ('job', 'table'), ('destination', 'table'), ('attempt', 'table'), ('operation', 'table'),
                        ('sample', 'table'), ('replica', 'table'), ('replay', 'table'), ('replay_job', 'table'),
                        ('backfill', 'table'), ('backfill_job', 'table'), ('traffic', 'table'),
-                       ('routing_failure', 'table'), ('expiry', 'table'), ('idle', 'sequence'),
+                       ('routing_failure', 'table'), ('expiry', 'table'), ('endpoint', 'table'),
+                       ('endpoint_setting', 'table'), ('endpoint_chore', 'table'), ('topic', 'table'),
+                       ('tenant_allowance', 'table'), ('idle', 'sequence'),
                        ('job_id_seq', 'sequence'), ('operation_id_seq', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)

@@ -11,9 +11,9 @@
 WITH expired AS (
     DELETE FROM outbox.replica r WHERE r.seen_at < now() - interval '1 minute' AND r.name <> %(name)s
 )
-INSERT INTO outbox.replica AS r (name, version, started_at, destinations, rate_totals, knows_rules)
+INSERT INTO outbox.replica AS r (name, version, started_at, destinations, rate_totals, knows_rules, knows_endpoints)
 VALUES (%(name)s, %(version)s, now() - %(running_s)s::float8 * interval '1 s', %(destinations)s::text[], %(rate_totals)s,
-        true)
+        true, true)
     ON CONFLICT (name) DO UPDATE
        SET seen_at = now(), joined_at = NULL, destinations = excluded.destinations, rate_totals = excluded.rate_totals
 RETURNING (SELECT extract(epoch FROM m.applied_at)::text FROM outbox.migration m WHERE m.version = 1) AS salt

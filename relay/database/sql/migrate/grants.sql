@@ -8,7 +8,7 @@ BEGIN
     GRANT USAGE ON SCHEMA outbox TO outbox_producer, outbox_relay, outbox_reader;
 
     GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at,
-                  priority, max_attempts, traceparent, tracestate, expires_at),
+                  priority, max_attempts, traceparent, tracestate, expires_at, tenant),
           -- The trigger job_route refuses every value but the default in these.
           INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
                   scheduled_at, reported_at, discard_reason, superseded_by, revived),
@@ -35,11 +35,27 @@ BEGIN
                               outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill
        TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.advance_ids TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE         ON outbox.endpoint_setting TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.topic            TO outbox_relay;
+    GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.endpoint_chore   TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.tenant_allowance TO outbox_relay;
+
+    GRANT EXECUTE ON FUNCTION
+        outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint,
+        outbox.endpoints_of, outbox.endpoint_version, outbox.first_run_at, outbox.after_endpoints
+       TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.longest_wait_s TO outbox_reader;
+    GRANT EXECUTE ON FUNCTION outbox.after_endpoints TO PUBLIC, outbox_reader;
+    GRANT SELECT (name, tenant, slot, idempotency_key, created_at, description, topics, filter, on_dead, origin, key_id,
+                  fault, state, state_since, state_by, state_why, missed_from, missed_until, version, changed, failures,
+                  failing_since, failing_why, failed_at, retry_at, failed_for_s, failing, probing, probe_at)
+       ON outbox.endpoint TO outbox_reader;
 
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
                     outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
-                    outbox.backfill_job, outbox.routing_failure, outbox.expiry
+                    outbox.backfill_job, outbox.routing_failure, outbox.expiry, outbox.endpoint_setting, outbox.topic,
+                    outbox.endpoint_chore, outbox.tenant_allowance
        TO outbox_reader;
 END
 $$

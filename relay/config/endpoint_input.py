@@ -1,0 +1,73 @@
+"""Checks what a tenant enters for an endpoint. Each function raises InvalidFieldError, which repeats no credential."""
+
+import json
+from collections.abc import Mapping
+
+from relay.config.url import host, normalized, webhook
+from relay.errors import InvalidFieldError
+from relay.model.endpoint import EndpointPolicy
+from relay.model.filter import Filter
+from relay.rules.egress import is_address, refusal
+from relay.rules.filter_syntax import parse_filter
+from relay.rules.request import header_fault
+from relay.rules.signing import endpoint_key
+
+# outbox.check_endpoint has the same limits.
+LONGEST_URL = 2_048
+MOST_HEADER_BYTES = 8_192
+_MOST_HEADERS = 20
+
+
+def checked_url(text: str, policy: EndpointPolicy) -> str:
+    """Return the URL in the form in which it is stored.
+
+    A host name is not resolved, since its answer can change: the sender checks the address of every connection.
+    """
+    if len(text) > LONGEST_URL:
+        raise InvalidFieldError("url", f"has more than {LONGEST_URL} characters")
+    if not text.lower().startswith(("https://", "http://")):
+        raise InvalidFieldError("url", "expected https://HOST/PATH")
+    try:
+        url = normalized(webhook(text))
+    except ValueError as error:
+        # The advice for the configuration does not apply to a tenant.
+        raise InvalidFieldError("url", str(error).removesuffix(" with a secret reference")) from None
+    if url.startswith("http:") and not policy.insecure_http:
+        raise InvalidFieldError("url", "plain http is not allowed; use https")
+    name = host(url)
+    if is_address(name) and refusal(name, policy.template.egress):
+        raise InvalidFieldError("url", f"{name} is an address to which webhooks may not be sent; use a public one")
+    return url
+
+
+def checked_headers(headers: Mapping[str, str], policy: EndpointPolicy) -> tuple[tuple[str, str], ...]:
+    """Return the headers in the order in which they are sent."""
+    if len(headers) > _MOST_HEADERS or sum(map(len, (*headers, *headers.values()))) > MOST_HEADER_BYTES:
+        raise InvalidFieldError(
+            "headers", f"at most {_MOST_HEADERS} are allowed, with {MOST_HEADER_BYTES} bytes in all"
+        )
+    taken = {name.lower() for each in policy.signatures for name in (each.header, each.timestamp_header or "")}
+    for name, value in headers.items():
+        if fault := header_fault(name, value):
+            raise InvalidFieldError("headers", fault)
+        if name.lower() in taken:
+            raise InvalidFieldError("headers", f"header {name!r} would be sent twice")
+        taken.add(name.lower())
+    return tuple(headers.items())
+
+
+def checked_secret(text: str) -> str:
+    """Return a secret that is imported from another sender."""
+    try:
+        endpoint_key(text)
+    except ValueError as error:
+        raise InvalidFieldError("secret", str(error)) from None
+    return text
+
+
+def checked_filter(text: str) -> Filter:
+    """Return the filter in JSON text."""
+    try:
+        return parse_filter(json.loads(text))
+    except (ValueError, RecursionError) as error:
+        raise InvalidFieldError("filter", str(error)) from None

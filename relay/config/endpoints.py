@@ -1,0 +1,128 @@
+"""The keys of the section `endpoints`; see `relay.config.sections`."""
+
+import json
+from typing import Annotated, Any, Literal
+
+from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
+
+from relay.config.destinations import Retry
+from relay.config.sections import Section
+from relay.config.value_types import (
+    TOPIC_RULE,
+    Content,
+    Egress,
+    File,
+    HeaderName,
+    Number,
+    Prefix,
+    Seconds,
+    Token,
+    matching,
+)
+from relay.model.destination import Revealed
+
+_DAY_S = 86_400.0
+
+
+def _example(value: object) -> object:
+    try:
+        json.dumps(value, allow_nan=False)
+    except (TypeError, ValueError):
+        raise ValueError("expected a payload that can be written as JSON") from None
+    return value
+
+
+CatalogueName = Annotated[
+    str,
+    matching(
+        r"(?!relay\.)[A-Za-z0-9_][A-Za-z0-9_.:/-]{0,254}", f"a topic ({TOPIC_RULE}) that does not begin with relay."
+    ),
+]
+
+
+class TopicEntry(Section):
+    """A topic of the catalogue, as customers see it."""
+
+    description: str = Field(default="", max_length=1_024)
+    """When the event happens."""
+    example: Annotated[Any, AfterValidator(_example), WithJsonSchema({"type": "JSON value"})] = None
+    """A payload. A test event for this topic sends it."""
+
+
+class EndpointSignature(Section):
+    """Further HMACs, for customers who verify another sender's signatures. The key is the text of their secret."""
+
+    header: HeaderName
+    """Header with the signature."""
+    algorithm: Literal["sha256", "sha512", "sha1"] = "sha256"
+    """Hash function of the HMAC."""
+    encoding: Literal["hex", "base64"] = "hex"
+    """How the HMAC is written."""
+    prefix: Prefix = ""
+    """Text before the HMAC. It may contain `{timestamp}` and `{id}`."""
+    content: Content = "{body}"
+    """What is signed: text with `{body}`, `{timestamp}` and `{id}`."""
+    timestamp_header: HeaderName | None = None
+    """Header with the timestamp, if receivers read it from one."""
+
+
+class EndpointTls(Section):
+    """How the certificates of endpoints are verified."""
+
+    ca_file: File | None = None
+    """Certificate authorities to trust instead of the system's, as PEM."""
+    minimum_version: Annotated[Literal["1.2", "1.3"], BeforeValidator(str)] = "1.2"
+    """Oldest TLS version that is accepted."""
+
+
+class EndpointsSection(Section):
+    """Webhooks that tenants own (docs/produce/endpoints.md). They inherit nothing from `defaults`."""
+
+    keys: tuple[Token, ...] = ()
+    """Keys for the endpoints' URLs, headers and secrets, each from `openssl rand -base64 32`. The first encrypts, and
+    all decrypt. Without its key an endpoint is lost, so keep a copy apart from the database's backups."""
+    topics: dict[CatalogueName, TopicEntry] = Field(default={})
+    """The catalogue: the only topics that endpoints can receive."""
+    enabled: bool = True
+    """Set to `false` to route no more jobs to endpoints, and to refuse new endpoints. Waiting jobs are still sent."""
+    max_per_tenant: Annotated[int, Field(ge=1, le=100), Number] = 20
+    """Maximum number of endpoints of one tenant."""
+    egress: Egress = "public"
+    """Addresses that the relay may connect to for an endpoint. Link-local and cloud metadata addresses are always
+    refused."""
+    insecure_http: bool = False
+    """Allows http:// URLs. Payloads are then sent unencrypted."""
+    tls: EndpointTls = EndpointTls()
+    deadline_s: Seconds = 15.0
+    """Time limit for a whole attempt."""
+    connect_timeout_s: Seconds = 5.0
+    """Time limit for DNS, connect and TLS, within `deadline_s`."""
+    max_in_flight: Annotated[int, Field(ge=1, le=10_000), Number] = 16
+    """Maximum number of concurrent requests to an endpoint from each replica."""
+    max_in_flight_per_tenant: Annotated[int, Field(ge=1, le=10_000), Number] = 64
+    """Maximum number of concurrent requests to all endpoints of a tenant from each replica."""
+    retry: Retry = Retry()
+    probe_cap_s: Seconds = 3_600.0
+    """Longest time between two requests to an endpoint that keeps failing."""
+    failing_after_s: Seconds = 300.0
+    """Time without a delivery, while attempts fail, until the event `relay.endpoint.failing` is written."""
+    disable_after_s: Seconds = 5 * _DAY_S
+    """Time without a delivery, while attempts fail, until an endpoint is disabled. A pause of this length disables it
+    too."""
+    discard_after_s: Seconds = 30 * _DAY_S
+    """Age at which the waiting and dead jobs of endpoints are discarded as expired."""
+    rotation_overlap_s: Seconds = _DAY_S
+    """How long the previous secret signs too after a rotation."""
+    signatures: tuple[EndpointSignature, ...] = ()
+    reveal: frozenset[Revealed] = frozenset()
+    """What endpoints get although it tells about you: `trace_context`, the jobs' own `headers`, and `sequence`, the
+    header from which a customer can compute your total volume."""
+    tests_per_hour: Annotated[int, Field(ge=0, le=1_000_000), Number] = 60
+    """Maximum number of test events that a tenant can start in an hour, over all replicas."""
+    resends_per_hour: Annotated[int, Field(ge=0, le=100_000_000), Number] = 10_000
+    """Maximum number of jobs that a tenant can have sent again in an hour, over all replicas."""
+
+    @property
+    def is_present(self) -> bool:
+        """Whether the configuration has any key of this section."""
+        return bool(self.model_fields_set)

@@ -1,0 +1,43 @@
+-- Replaces the settings of endpoints and the catalogue, unless a higher generation has written them. Records an
+-- operation, and returns a row, if more than the generation changes.
+--
+-- locks   the rows, after registry_lock.sql, so this statement's snapshot has their previous state. Producers read them
+--         without a lock.
+-- index   endpoint_setting_pkey; topic_pkey.
+WITH newest AS MATERIALIZED (
+    SELECT WHERE NOT EXISTS (SELECT FROM outbox.endpoint_setting s WHERE s.generation > %(generation)s::bigint)
+),
+wanted AS MATERIALIZED (
+    SELECT w.* FROM jsonb_to_recordset(%(topics)s) AS w (name text, description text, example text, patterns text[])
+),
+setting AS (
+    INSERT INTO outbox.endpoint_setting (enabled, max_per_tenant, insecure_http, generation)
+    SELECT %(enabled)s::boolean, %(max_per_tenant)s::integer, %(insecure_http)s::boolean, %(generation)s::bigint FROM newest
+        ON CONFLICT (latest) DO UPDATE
+           SET enabled = excluded.enabled, max_per_tenant = excluded.max_per_tenant,
+               insecure_http = excluded.insecure_http, generation = excluded.generation
+    RETURNING enabled, max_per_tenant, insecure_http
+),
+written AS (
+    INSERT INTO outbox.topic AS t (name, description, example, patterns, routed)
+    SELECT w.name, w.description, w.example::json, w.patterns, %(enabled)s::boolean FROM newest, wanted w
+        ON CONFLICT (name) DO UPDATE
+           SET description = excluded.description, example = excluded.example, routed = excluded.routed
+         WHERE (t.description, t.example::text, t.routed)
+               IS DISTINCT FROM (excluded.description, excluded.example::text, excluded.routed)
+    RETURNING t.name
+),
+removed AS (
+    DELETE FROM outbox.topic t USING newest WHERE t.name NOT IN (SELECT w.name FROM wanted w) RETURNING t.name
+)
+INSERT INTO outbox.operation (actor, verb, detail)
+SELECT %(actor)s::text, 'catalogue',
+       jsonb_build_object('enabled', s.enabled, 'generation', %(generation)s::bigint,
+                          'written', ARRAY(SELECT w.name FROM written w ORDER BY 1),
+                          'removed', ARRAY(SELECT r.name FROM removed r ORDER BY 1))
+  FROM setting s
+ WHERE EXISTS (SELECT FROM written) OR EXISTS (SELECT FROM removed)
+    OR NOT EXISTS (SELECT
+                     FROM outbox.endpoint_setting b
+                    WHERE (b.enabled, b.max_per_tenant, b.insecure_http) = (s.enabled, s.max_per_tenant, s.insecure_http))
+RETURNING id

@@ -1,0 +1,7 @@
+-- Which of the two indexes for endpoints are completely built.
+--
+-- locks   none: reads the catalog only.
+SELECT c.relname::text
+  FROM pg_index i
+  JOIN pg_class c ON c.oid = i.indexrelid
+ WHERE i.indrelid = 'outbox.job'::regclass AND i.indisvalid AND c.relname IN ('job_tenant', 'job_endpoint_due')

@@ -1,0 +1,15 @@
+-- What may keep `relay sync` from enabling endpoints: a newer catalogue, a missing index, and live replicas of an
+-- earlier release. `enabled` is null if endpoints were never enabled.
+--
+-- locks   none.
+-- index   endpoint_setting_pkey; replica_pkey.
+SELECT coalesce((SELECT s.generation FROM outbox.endpoint_setting s), 0) AS generation,
+       (SELECT s.enabled FROM outbox.endpoint_setting s) AS enabled,
+       (SELECT count(*) = 2
+          FROM pg_index i
+         WHERE i.indexrelid IN (to_regclass('outbox.job_tenant'), to_regclass('outbox.job_endpoint_due'))
+           AND i.indisvalid) AS indexed,
+       ARRAY(SELECT r.name
+               FROM outbox.replica r
+              WHERE r.seen_at > now() - interval '15 s' AND NOT r.knows_endpoints
+              ORDER BY r.name) AS older

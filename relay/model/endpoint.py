@@ -1,0 +1,79 @@
+"""Values of the endpoints that tenants own. A replica turns an endpoint into a `Destination`, and sends to that."""
+
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from relay.model.destination import Destination, Revealed, Signature
+
+#: The start of every endpoint's name. No configured destination can have a dot in its name.
+PREFIX = "ep."
+
+EndpointState = Literal["active", "paused", "disabled"]
+
+
+def is_endpoint(name: str) -> bool:
+    """Whether the destination of this name is an endpoint."""
+    return name.startswith(PREFIX)
+
+
+@dataclass(frozen=True, slots=True)
+class SigningSecret:
+    """A secret as its tenant sees it. After a rotation it signs until `until_epoch_s`, by the database's clock."""
+
+    text: str = field(repr=False)
+    until_epoch_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """What is stored encrypted. `url` is in ASCII and has a path. The newest of the `secrets` comes first."""
+
+    url: str = field(repr=False)
+    headers: tuple[tuple[str, str], ...] = field(repr=False)
+    secrets: tuple[SigningSecret, ...]
+
+
+class StoredEndpoint(NamedTuple):
+    """The columns of outbox.endpoint that a delivery needs. `filter` is JSON text."""
+
+    name: str
+    tenant: str
+    version: int
+    on_dead: Literal["block", "skip"]
+    filter: str | None
+    key_id: str
+    sealed: bytes
+    failures: int = 0
+    probing: bool = False
+
+
+class CatalogueTopic(NamedTuple):
+    """A topic that endpoints can receive. `example` is JSON text."""
+
+    name: str
+    description: str
+    example: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointPolicy:
+    """The section `endpoints` as plain values.
+
+    Each endpoint gets the settings of `template`, and the `signatures` with its own secret in place of theirs.
+    """
+
+    keys: tuple[bytes, ...] = field(repr=False)
+    topics: tuple[CatalogueTopic, ...]
+    template: Destination
+    signatures: tuple[Signature, ...]
+    reveal: frozenset[Revealed]
+    enabled: bool
+    insecure_http: bool
+    max_per_tenant: int
+    max_in_flight_per_tenant: int
+    probe_cap_s: float
+    disable_after_s: float
+    discard_after_s: float
+    rotation_overlap_s: float
+    tests_per_hour: int
+    resends_per_hour: int

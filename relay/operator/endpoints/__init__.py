@@ -1,0 +1,1 @@
+"""What applications, tenants and operators can do with endpoints."""

@@ -1,0 +1,49 @@
+"""The part of `relay sync` that enables endpoints and writes the catalogue of topics."""
+
+from relay.database.connection.pool import Database
+from relay.database.store.rows import as_jsonb
+from relay.errors import RelayError
+from relay.model.endpoint import EndpointPolicy
+from relay.rules.text import escaped
+from relay.rules.topics import patterns_of
+
+
+async def obstacle(database: Database, policy: EndpointPolicy, *, generation: int) -> str | None:
+    """Returns a sentence if `sync_catalogue` would be wrong now, with the remedy."""
+    [[found]] = await database.transact(("endpoint_readiness", {}))
+    if found.generation > generation:
+        return (
+            f"the catalogue has generation {found.generation}, but this configuration has registry.generation "
+            f"{generation}: a newer deployment wrote it"
+        )
+    if not policy.enabled:
+        return None
+    if not found.indexed:
+        return "endpoints need two more indexes: run `relay migrate` with this configuration, which builds them"
+    if found.older:
+        return (
+            f"replicas of an earlier release run ({', '.join(map(escaped, found.older))}), which would take the jobs "
+            "of endpoints for orphans; replace all replicas first, then add the section endpoints"
+        )
+    return None
+
+
+async def refuse_obstacle(database: Database, policy: EndpointPolicy, *, generation: int) -> None:
+    """Raises RelayError with the sentence of `obstacle`, if there is one."""
+    if sentence := await obstacle(database, policy, generation=generation):
+        raise RelayError(f"{sentence}; nothing was changed")
+
+
+async def sync_catalogue(database: Database, policy: EndpointPolicy, *, generation: int, actor: str) -> bool:
+    """Writes the settings and the catalogue, unless a higher generation has. Returns whether anything was changed."""
+    topics = [{**each._asdict(), "patterns": patterns_of(each.name)} for each in policy.topics]
+    parameters = {
+        "enabled": policy.enabled,
+        "max_per_tenant": policy.max_per_tenant,
+        "insecure_http": policy.insecure_http,
+        "topics": as_jsonb(topics),
+        "generation": generation,
+        "actor": actor,
+    }
+    _, changed = await database.transact(("registry_lock", {}), ("catalogue_write", parameters))
+    return bool(changed)

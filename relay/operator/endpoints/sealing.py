@@ -1,0 +1,80 @@
+"""Encrypts the credentials that the SQL functions have left in clear, and gives a new endpoint its secret."""
+
+import base64
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from relay.config.endpoint_input import checked_filter, checked_headers, checked_secret, checked_url
+from relay.config.keyring import Keyring
+from relay.database.connection.pool import Transaction
+from relay.errors import InvalidFieldError, UnreadableCredentialsError
+from relay.model.endpoint import Credentials, EndpointPolicy, SigningSecret
+from relay.rules.endpoint_destination import origin_of
+
+
+class Change(NamedTuple):
+    """The credentials to store for an endpoint. With a `fault`, nothing is sent to it."""
+
+    name: str
+    tenant: str
+    credentials: Credentials
+    fault: str | None = None
+
+
+def new_secret() -> SigningSecret:
+    """Returns a random secret in the form of Standard Webhooks."""
+    return SigningSecret("whsec_" + base64.b64encode(secrets.token_bytes(32)).decode())
+
+
+async def store(transaction: Transaction, keyring: Keyring, changes: Sequence[Change]) -> None:
+    """Encrypts and writes credentials. The transaction has locked the rows, and has read them since."""
+    sealed = [keyring.seal(each.name, each.tenant, each.credentials) for each in changes]
+    parameters = {
+        "names": [each.name for each in changes],
+        "origins": [None if each.fault else origin_of(each.credentials.url) for each in changes],
+        "faults": [each.fault for each in changes],
+        "key_ids": [each.key_id for each in sealed],
+        "sealed": [each.sealed for each in sealed],
+    }
+    await transaction.fetch("endpoint_seal", parameters)
+
+
+async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolicy, names: Sequence[str]) -> int:
+    """Seals those of these endpoints that need it, and that no other session has locked. Returns their number."""
+    changes = []
+    for row in await transaction.fetch("endpoint_unsealed", {"names": list(names), "key_ids": keyring.ids}):
+        try:
+            before = keyring.open(row.name, row.tenant, row.key_id, row.sealed) if row.sealed else None
+        except UnreadableCredentialsError as error:
+            await transaction.fetch("endpoint_fault", {"name": row.name, "fault": str(error)})
+            continue
+        credentials = _merged(before, row.unsealed)
+        try:
+            changes.append(Change(row.name, row.tenant, checked(credentials, row.filter, policy)))
+        except InvalidFieldError as error:
+            # Stored all the same, so that nothing stays in clear and a later change has to correct only this field.
+            changes.append(Change(row.name, row.tenant, credentials, str(error)))
+    if changes:
+        await store(transaction, keyring, changes)
+    return len(changes)
+
+
+def checked(credentials: Credentials, filter_text: str | None, policy: EndpointPolicy) -> Credentials:
+    """Returns the credentials with the URL in its stored form. Raises InvalidFieldError."""
+    url = checked_url(credentials.url, policy)
+    checked_headers(dict(credentials.headers), policy)
+    for each in credentials.secrets:
+        checked_secret(each.text)
+    if filter_text is not None:
+        checked_filter(filter_text)
+    return replace(credentials, url=url)
+
+
+def _merged(before: Credentials | None, unsealed: Mapping[str, Any]) -> Credentials:
+    if before is None:
+        secret = SigningSecret(unsealed["secret"]) if "secret" in unsealed else new_secret()
+        before = Credentials("", (), (secret,))
+    headers = tuple(unsealed["headers"].items()) if "headers" in unsealed else before.headers
+    return Credentials(unsealed.get("url", before.url), headers, before.secrets)
