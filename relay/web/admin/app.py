@@ -9,7 +9,6 @@ from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Mount
-from starlette.staticfiles import StaticFiles
 
 from relay.model.destination import Role
 from relay.web.admin import api, changes, destinations, login, pages, replays
@@ -18,6 +17,7 @@ from relay.web.admin.guard import Guard, SafeHeaders
 from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating
+from relay.web.ui.environment import static_files
 
 
 def routes(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, base: str) -> list[BaseRoute]:
@@ -39,7 +39,7 @@ def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, ba
 
     application = Starlette(
         routes=[
-            Mount("/static", StaticFiles(packages=[("relay.web.admin", "static")])),
+            Mount("/static", static_files("relay.web.admin")),
             Mount(
                 "/api",
                 routes=[

@@ -1,20 +1,18 @@
 """Renders the dashboard's templates with jinja2, which escapes every value."""
 
-from datetime import datetime
 from typing import Any
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from relay import __version__
 from relay.operator.dead_letters import BEHIND_CAP
 from relay.rules.text import by_name, counted
-from relay.rules.times import duration, instant
 from relay.web.admin import chart
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.service import MOST_AT_ONCE, REACH, AdminService
+from relay.web.ui.environment import environment
 
 _TITLES = {403: "Not allowed", 404: "Not found", 409: "Refused", 429: "Too many attempts", 503: "No database"}
 
@@ -24,14 +22,7 @@ class Templating:
 
     def __init__(self, access: Access, here: str, base: str) -> None:
         self._access = access
-        self._templates = Environment(
-            loader=PackageLoader("relay.web.admin"),
-            autoescape=True,
-            undefined=StrictUndefined,
-            trim_blocks=True,
-            lstrip_blocks=True,
-        )
-        self._templates.filters.update(instant=_instant, duration=_duration, count=_count, counted=counted)
+        self._templates = environment("relay.web.admin")
         self._templates.globals.update(
             base=base,
             here=here,
@@ -66,18 +57,6 @@ class Pages:
         self._service = service
         self._guard = guard
         self._templating = templating
-
-
-def _instant(at: datetime | None) -> str:
-    return "–" if at is None else instant(at)
-
-
-def _duration(seconds: float | None) -> str:
-    return "–" if seconds is None else f"{seconds * 1000:.0f} ms" if 0 < seconds < 1 else duration(seconds)
-
-
-def _count(number: int | None, cap: int) -> str:
-    return "–" if number is None else f"{number:,}+" if number >= cap else f"{number:,}"
 
 
 def report_text(report: Any) -> str:

@@ -1,0 +1,65 @@
+"""How pages show times, durations and counts. A missing value is a dash."""
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+
+from markupsafe import Markup
+
+from relay.rules import times
+from relay.rules.text import counted
+
+_MISSING = "–"
+_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
+# The clocks of the database and of this process may differ by a few seconds.
+_JUST_NOW_S = 5
+
+
+def instant(at: datetime | None) -> str:
+    """Returns a time in UTC, to the second."""
+    return _MISSING if at is None else times.instant(at)
+
+
+def absolute(at: datetime | None) -> str:
+    """Returns a <time> element with the time in UTC."""
+    if at is None:
+        return _MISSING
+    return Markup('<time datetime="{}">{}</time>').format(at.isoformat(), instant(at))
+
+
+def relative(at: datetime | None, now: datetime | None = None) -> str:
+    """Returns a <time> element such as `5 min ago` or `in 2 h`, with the time in UTC as its tooltip."""
+    if at is None or at in {times.EARLIEST, times.LATEST}:
+        return instant(at)
+    distance = _distance(((now or datetime.now(UTC)) - at).total_seconds())
+    return Markup('<time datetime="{}" title="{}">{}</time>').format(at.isoformat(), instant(at), distance)
+
+
+def _distance(age_s: float) -> str:
+    if abs(age_s) < _JUST_NOW_S:
+        return "just now"
+    amount = next(f"{int(abs(age_s) // unit_s):,} {unit}" for unit_s, unit in _UNITS if abs(age_s) >= unit_s)
+    return f"{amount} ago" if age_s > 0 else f"in {amount}"
+
+
+def duration(seconds: float | None) -> str:
+    """Returns a duration in its two largest units; below a second, in milliseconds."""
+    if seconds is None:
+        return _MISSING
+    return f"{seconds * 1000:.0f} ms" if 0 < seconds < 1 else times.duration(seconds)
+
+
+def count(number: int | None, cap: int | None = None) -> str:
+    """Returns a number with separators, and with a plus sign if counting stopped at `cap`."""
+    if number is None:
+        return _MISSING
+    return f"{number:,}+" if cap is not None and number >= cap else f"{number:,}"
+
+
+FILTERS: dict[str, Callable[..., str]] = {
+    "instant": instant,
+    "absolute": absolute,
+    "relative": relative,
+    "duration": duration,
+    "count": count,
+    "counted": counted,
+}
