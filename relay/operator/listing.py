@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
 from relay.operator.jobs import MOST, REACH
@@ -28,6 +29,8 @@ SORTS = ("newest", "oldest")
 # How many jobs one page scans. A filter by error reads the last attempt of each.
 WIDTH = 10_000
 _WIDTH_WITH_ERRORS = 2_500
+# How many jobs are scanned to count those of one status.
+COUNTED = 500
 # How many payloads one page examines.
 PAYLOADS = 1_000
 # Ids are nearly in the order of the inserts; see id_at.sql.
@@ -71,12 +74,21 @@ class JobPage:
     range: TimeRange | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class JobCount:
+    """How many selected jobs were found. With `more`, the search stopped early and there may be others."""
+
+    jobs: int
+    more: bool
+
+
 async def list_jobs(
     database: Database,
     selection: Selection,
     *,
     most: int,
     status: str | None = None,
+    due: bool | None = None,
     key: str | None = None,
     payload: str | None = None,
     sort: str | None = None,
@@ -88,30 +100,17 @@ async def list_jobs(
     Without `sort`, jobs come in the order of the index for their status: pending ones as they are claimed, finished
     ones newest first, the others by destination. `key` is an idempotency key; finished jobs are found by it only among
     the newest `reach`. `payload` is a JSON path; one page examines at most PAYLOADS payloads of the other matches.
-    Raises ValueError if it is invalid.
+    Raises ValueError if it is invalid. `due` selects the pending jobs whose time has come, or has not.
     """
     [[(now,)]] = await database.transact(("now", {}))
-    since, until = selection.bounds(now)
-    walk, ids, found_all = sort or STATUSES.get(status or "", "newest"), list[int](), True
-    if not sort and status in {"pending", "blocked", "running"} and selection.destination and selection.entity_key:
-        walk = "lanes"
+    ids, found_all = None, True
     if key is not None:
         [[(ids, found_all)]] = await database.transact(("find", {"key": key, "cap": reach, "most": MOST}))
-        walk = "ids"
-    elif selection.ids:
-        walk, ids = "ids", list(selection.ids)
     scan = {
-        **selection.filters,
-        "since": since,
-        "until": until,
-        "error": selection.error,
-        "status": status,
-        "by_end": False,
-        "walk": walk,
-        "ids": ids,
+        **await _scan(database, selection, now, status=status, ids=ids, sort=sort, after=after),
+        "due": due,
         "most": PAYLOADS if payload else most,
         "width": _WIDTH_WITH_ERRORS if selection.error else WIDTH,
-        **(after or await _start(database, selection, walk, since, until))._asdict(),
     }
     [rows] = await database.transact(("jobs", scan))
     candidates = [row.id for row in rows if row.matches]
@@ -128,6 +127,50 @@ async def list_jobs(
     complete = found_all and (len(jobs) == most or not more)
     cursor = _cursor(last) if last and more else None
     return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))
+
+
+async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:
+    """Counts the selected jobs of each status among the first COUNTED that `list_jobs` would scan for it."""
+    [[(now,)]] = await database.transact(("now", {}))
+    limits = {"counting": True, "most": COUNTED, "width": COUNTED}
+    scans = [await _scan(database, selection, now, status=status) for status in STATUSES]
+    results = await database.transact(*(("jobs", {**scan, **limits}) for scan in scans))
+    return {
+        status: JobCount(sum(row.matches for row in rows), any(row.more for row in rows))
+        for status, rows in zip(STATUSES, results, strict=True)
+    }
+
+
+async def _scan(
+    database: Database,
+    selection: Selection,
+    now: datetime,
+    *,
+    status: str | None,
+    ids: list[int] | None = None,
+    sort: str | None = None,
+    after: IndexPosition | None = None,
+) -> Parameters:
+    """Returns the parameters of jobs.sql, except for its limits. `ids` replace those of the selection."""
+    since, until = selection.bounds(now)
+    walk = sort or STATUSES.get(status or "", "newest")
+    if not sort and status in {"pending", "blocked", "running"} and selection.destination and selection.entity_key:
+        walk = "lanes"
+    if ids is not None or selection.ids:
+        walk = "ids"
+    return {
+        **selection.filters,
+        "since": since,
+        "until": until,
+        "error": selection.error,
+        "status": status,
+        "due": None,
+        "by_end": False,
+        "counting": False,
+        "walk": walk,
+        "ids": list(selection.ids) if ids is None else ids,
+        **(after or await _start(database, selection, walk, since, until))._asdict(),
+    }
 
 
 async def _start(

@@ -94,4 +94,5 @@ def walk_of(
 ) -> Walk:
     """Returns one of the walks of jobs.sql, in steps of 1,000 jobs. `filters` replace those of the selection."""
     found = {**selection.filters, "status": None, "error": selection.error, "ids": [], "walk": walk, "by_end": False}
-    return Walk("jobs", {**found, "most": WIDTH, "width": WIDTH, **filters}, start, fits)
+    fixed = {"due": None, "counting": False, "most": WIDTH, "width": WIDTH}
+    return Walk("jobs", {**found, **fixed, **filters}, start, fits)

@@ -7,6 +7,7 @@ from relay.operator.configured import DestinationView
 from relay.rules.fingerprints import described
 from relay.rules.text import counted
 from relay.rules.times import duration
+from relay.web.admin.links import dead_path, jobs_path
 from relay.web.admin.service import Overview
 
 # Due jobs normally start within seconds.
@@ -15,11 +16,11 @@ _LATE_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A sentence about a destination, or about none. `dead` links to its dead letters."""
+    """A sentence about a destination, or about none. `jobs` is the path of the jobs that it counts, if any."""
 
     destination: str | None
     sentence: str
-    dead: bool = False
+    jobs: str | None = None
 
 
 def attention(overview: Overview) -> list[Remark]:
@@ -27,7 +28,7 @@ def attention(overview: Overview) -> list[Remark]:
     remarks = [remark for each in overview.destinations for remark in _about(each, overview.cap)]
     if overview.unrouted:
         jobs = counted(overview.unrouted, "unrouted job", cap=overview.cap)
-        remarks.append(Remark(None, f"{jobs}: no destination subscribed to the topic"))
+        remarks.append(Remark(None, f"{jobs}: no destination subscribed to the topic", jobs_path(status="unrouted")))
     if overview.vacuum_holder:
         remarks.append(Remark(None, overview.vacuum_holder.sentence))
     return remarks
@@ -42,9 +43,10 @@ def _about(each: DestinationView, cap: int) -> Iterator[Remark]:
     if status.dead:
         blocked = counted(status.standing_lanes, "entity", "entities", cap=cap)
         blocking = f", blocking {blocked}" if status.standing_lanes else ""
-        yield Remark(name, f"{counted(status.dead, 'dead letter', cap=cap)}{blocking}", dead=True)
+        yield Remark(name, f"{counted(status.dead, 'dead letter', cap=cap)}{blocking}", dead_path(destination=name))
     if (status.oldest_due_age_s or 0.0) > _LATE_S:
         oldest = duration(status.oldest_due_age_s or 0.0)
-        yield Remark(name, f"{counted(status.due, 'due job', cap=cap)}, the oldest waiting for {oldest}")
+        due = jobs_path(destination=name, status="pending", due="now")
+        yield Remark(name, f"{counted(status.due, 'due job', cap=cap)}, the oldest waiting for {oldest}", due)
     if status.retired and (status.due or status.later or status.blocked):
         yield Remark(name, "retired with waiting jobs: only replicas that still have it configured deliver them")

@@ -29,6 +29,16 @@ class Chart:
     bars: Sequence[Bar] = ()
     lines: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
+    @property
+    def counts(self) -> list[str]:
+        """The labels of the top, the middle and the bottom, for a chart of counts. Half a job gets none."""
+        return [f"{value:,.0f}" if value % 1 == 0 else "" for value in (self.top, self.top / 2, 0)]
+
+    @property
+    def seconds(self) -> list[str]:
+        """The labels of the top, the middle and the bottom, for a chart of durations."""
+        return [*(f"{value:g} s" if value >= 1 else f"{value * 1000:g} ms" for value in (self.top, self.top / 2)), "0"]
+
 
 def attempts(steps: Sequence[Step]) -> Chart:
     """Returns a chart of the attempts in each step."""

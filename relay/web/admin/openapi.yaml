@@ -150,6 +150,10 @@ paths:
           in: query
           description: Only jobs that this rule has discarded.
           schema: {enum: [expired, superseded, filtered]}
+        - name: due
+          in: query
+          description: Only pending jobs whose time has come (`now`), or that wait for a retry or their `run_at` (`later`).
+          schema: {enum: [now, later]}
         - {name: sort, in: query, description: By id instead., schema: {enum: [newest, oldest]}}
         - *limit
         - {name: cursor, in: query, description: '`cursor` of the previous page.', schema: {type: string}}

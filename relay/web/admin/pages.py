@@ -8,7 +8,6 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.discard import DISCARD_REASONS
-from relay.operator.listing import STATUSES
 from relay.operator.status import Forecast
 from relay.operator.tail import WIDTH
 from relay.operator.traffic import PERIODS
@@ -34,6 +33,8 @@ _SHOWN = 50
 _SHOWN_BYTES = 65_536
 _SHOWN_ATTEMPTS = 100
 _ATTEMPT_FILTERS = ("destination", "entity")
+# The filters that the tabs of the job list do not pass on to each other.
+_OF_ONE_TAB = ("status", "due", "discard_reason")
 
 
 def routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
@@ -93,6 +94,7 @@ class OutboxPages(Pages):
             "dead.html",
             filters=filters,
             jobs=page.jobs,
+            names=await self._service.destination_names(),
             time_range=page.range,
             following=following,
             query=urlencode(filters),
@@ -107,6 +109,7 @@ class OutboxPages(Pages):
             return self._guard.redirect(f"/jobs{where}")
         filters = filters_in(query, JOB_FILTERS)
         page = await self._service.jobs(filters, session.role, after=cursor(query), most=_SHOWN)
+        shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
         following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
         return self._templating.page(
             session,
@@ -114,7 +117,9 @@ class OutboxPages(Pages):
             filters=filters,
             page=page,
             following=following,
-            statuses=STATUSES,
+            counts=await self._service.job_counts(shared),
+            shared=shared,
+            names=await self._service.destination_names(),
             discard_reasons=DISCARD_REASONS,
             query=urlencode(filters),
         )
@@ -128,7 +133,10 @@ class OutboxPages(Pages):
         """Shows the newest attempts; the script adds new ones as they end."""
         filters = filters_in(request.query_params, _ATTEMPT_FILTERS)
         found = (await self._service.attempts(filters))[:_SHOWN_ATTEMPTS]
-        return self._templating.page(session, "attempts.html", filters=filters, attempts=found, width=WIDTH)
+        names = await self._service.destination_names()
+        return self._templating.page(
+            session, "attempts.html", filters=filters, names=names, attempts=found, width=WIDTH
+        )
 
     async def preview_cancel(self, request: Request, session: Session) -> Response:
         """Shows the job to cancel, with the form that cancels it."""

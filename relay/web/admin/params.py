@@ -11,7 +11,9 @@ from relay.operator.selection import IndexPosition, Selection
 from relay.rules.times import parse_duration, parse_time
 
 FILTERS = ("destination", "topic", "entity", "since", "until", "error")
-JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason")
+JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")
+# The values of the filter `due`.
+DUE = {"now": True, "later": False}
 _LARGEST = 2**63 - 1
 
 

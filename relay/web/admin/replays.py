@@ -94,7 +94,8 @@ class ReplayPages(Pages):
     async def list(self, _: Request, session: Session) -> Response:
         """Shows the newest replays, and a form for a new one."""
         found = await self._service.replays().list()
-        return self._templating.page(session, "replays.html", replays=found, rate=RATE_PER_S)
+        names = await self._service.destination_names()
+        return self._templating.page(session, "replays.html", replays=found, names=names, rate=RATE_PER_S)
 
     async def preview(self, request: Request, session: Session) -> Response:
         """Shows what a replay would send, with the form that starts it."""

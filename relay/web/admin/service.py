@@ -15,7 +15,7 @@ from relay.operator.configured import DestinationView, configured
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import Cancelled, JobDetails, Jobs, without_responses
-from relay.operator.listing import SORTS, STATUSES, JobPage, ListedJob, list_jobs
+from relay.operator.listing import SORTS, STATUSES, JobCount, JobPage, ListedJob, count_jobs, list_jobs
 from relay.operator.ping import Pinged, PingRequest, ping, record, request
 from relay.operator.registry import Destinations
 from relay.operator.replays import Replays
@@ -28,7 +28,7 @@ from relay.operator.traffic import Step, traffic
 from relay.operator.vacuum import VacuumHolder
 from relay.rules.redrive import JobSummary, Report
 from relay.web.admin.local import LocalState
-from relay.web.admin.params import chosen, selection
+from relay.web.admin.params import DUE, chosen, selection
 
 Verb = Literal["redrive", "discard", "retry", "cancel", "erase"]
 
@@ -56,6 +56,8 @@ MOST_AT_ONCE = 1_000
 REACH = 2_000
 # How many entries of the audit log are shown.
 OPERATIONS = 100
+# How many destinations a form offers. Other names can be typed.
+OFFERED = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,12 +146,24 @@ class AdminService:
             raise HTTPException(400, "payload: give a time range with since")
         how = {name: chosen(filters, name, known) for name, known in (("status", STATUSES), ("sort", SORTS))}
         texts = {name: filters.get(name) for name in ("key", "payload")}
+        due = DUE.get(chosen(filters, "due", DUE) or "")
         try:
             return await list_jobs(
-                self._database, selection(filters), most=most, after=after, reach=REACH, **how, **texts
+                self._database, selection(filters), most=most, after=after, reach=REACH, due=due, **how, **texts
             )
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
+
+    async def job_counts(self, filters: Mapping[str, str]) -> dict[str, JobCount]:
+        """Returns how many jobs of each status match; nothing for a search by key or payload, which costs more."""
+        if "key" in filters or "payload" in filters:
+            return {}
+        return await count_jobs(self._database, selection(filters))
+
+    async def destination_names(self) -> list[str]:
+        """Returns the first OFFERED names of the registered and the configured destinations."""
+        registered = await Destinations(self._database).registered()
+        return sorted({*self._destinations, *(each.name for each in registered)})[:OFFERED]
 
     async def find(self, key: str) -> list[JobSummary]:
         """Returns the job with this id or, if there is none, the jobs with this idempotency key.

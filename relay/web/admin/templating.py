@@ -11,6 +11,7 @@ from relay.rules.text import by_name, counted
 from relay.web.admin import chart
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
+from relay.web.admin.links import dead_path, jobs_path
 from relay.web.admin.service import MOST_AT_ONCE, REACH, AdminService
 from relay.web.ui.environment import environment
 
@@ -32,6 +33,8 @@ class Templating:
             reach=REACH,
             most_at_once=MOST_AT_ONCE,
             chart=chart,
+            jobs_path=jobs_path,
+            dead_path=dead_path,
         )
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:

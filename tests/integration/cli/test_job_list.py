@@ -148,7 +148,8 @@ async def test_a_time_range_is_found_without_reading_what_lies_outside(database:
     assert [each.id for each in oldest.jobs] == expected[:2]
 
 
-FILTERS: Parameters = {**NOTHING, "status": None, "by_end": False, "ids": [], "most": 100, "width": 100}
+FILTERS: Parameters = {**NOTHING, "status": None, "due": None, "by_end": False, "counting": False, "ids": [],
+                       "most": 100, "width": 100}  # fmt: skip
 START = {"newest": 2**62}
 INDEX = {"newest": "job_pkey", "oldest": "job_pkey", "due": "job_due", "lanes": "job_lane", "dead": "job_dead",
          "unrouted": "job_unrouted", "running": "job_running", "ids": "job_pkey"}  # fmt: skip

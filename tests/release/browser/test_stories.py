@@ -15,7 +15,8 @@ from tests.release.browser.conftest import Open
 
 PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/destinations/shipping",
          "/dead/redrive?all=1", "/dead/discard?id=6", "/jobs/1", "/jobs/4", "/jobs/129", "/jobs/117/cancel", "/jobs",
-         "/jobs?topic=none", "/attempts", "/jobs/retry?destination=billing", "/jobs/erase?id=1", "/jobs/cancel?id=117",
+         "/jobs?topic=none", "/jobs?status=pending", "/replays",
+         "/attempts", "/jobs/retry?destination=billing", "/jobs/erase?id=1", "/jobs/cancel?id=117",
          "/route", "/destinations/billing/pause", "/destinations/billing/ping"]  # fmt: skip
 
 
@@ -32,7 +33,7 @@ async def test_the_overview_starts_with_what_needs_attention(window: Open) -> No
         await expect(attention).to_contain_text("their maintenance until 18:00")
         await expect(attention).to_contain_text("circuit open (answered 503")
         row = page.get_by_role("row").filter(has=page.get_by_role("rowheader", name="billing"))
-        await expect(row.get_by_role("cell").nth(4)).to_have_text("20")
+        await expect(row.get_by_role("cell").nth(3)).to_have_text("20")
         await expect(page.get_by_role("img", name="Attempts per minute")).to_be_visible()
 
 
@@ -128,7 +129,8 @@ async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
 ) -> None:
     async with window() as page:
         await page.get_by_role("link", name="Jobs", exact=True).click()
-        await page.get_by_label("Status").select_option("pending")
+        await page.get_by_role("link", name="Pending 14").click()
+        await page.get_by_label("Destination").fill("billing")
         await page.get_by_label("Idempotency key").fill("backoff")
         await page.get_by_role("button", name="Search").click()
         await expect(page.get_by_role("status")).to_have_text("1 shown.")
@@ -337,7 +339,7 @@ async def test_the_login_page_is_accessible(window: Open, rules: str) -> None:
 
 
 async def test_the_dark_scheme_has_a_dark_background(window: Open) -> None:
-    for dark, ground in ((False, "rgb(255, 255, 255)"), (True, "rgb(20, 23, 26)")):
+    for dark, ground in ((False, "rgb(246, 247, 249)"), (True, "rgb(20, 23, 26)")):
         async with window(dark=dark) as page:
             await expect(page.locator("body")).to_have_css("background-color", ground)
 

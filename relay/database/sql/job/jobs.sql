@@ -8,7 +8,8 @@
 --
 -- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. The order by id is nearly
 -- that of the inserts, so `newest` ends a minute before `since`, and `oldest` a minute after `until`. `error` is the
--- class and detail of the last attempt. A filter that is null matches everything.
+-- class and detail of the last attempt. `due` selects the pending jobs whose time has come, or has not. A filter that
+-- is null matches everything. A caller that only counts sets `counting`, and gets no `error`.
 --
 -- locks   none.
 -- index   job_pkey, job_due, job_lane, job_dead, job_unrouted or job_running; attempt_pkey. "The rows from here on" can
@@ -107,6 +108,7 @@ found AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT coalesce(
                   (%(status)s::text IS NULL OR s.status = %(status)s::text)
+                  AND (%(due)s::boolean IS NULL OR (s.status = 'pending' AND (s.run_at <= now()) = %(due)s::boolean))
                   AND (%(destination)s::text IS NULL OR s.destination = %(destination)s::text)
                   AND (%(topic)s::text IS NULL OR s.topic = %(topic)s::text
                        OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1))))
@@ -130,7 +132,7 @@ SELECT p.id, p.destination, p.topic, p.entity_key, p.idempotency_key, p.status, 
        p.finished_at, p.discard_reason, p.superseded_by,
        (SELECT a.error_class || ': ' || a.detail
           FROM outbox.attempt a
-         WHERE a.job_id = p.id
+         WHERE a.job_id = p.id AND NOT %(counting)s::boolean
          ORDER BY a.claim DESC
          LIMIT 1) AS error,
        p.matches, p.more, p.priority, p.attempts > 0 AS retry, p.run_at::text AS exact_run_at

@@ -1,0 +1,119 @@
+"""Every count on the dashboard leads to the jobs that it counts."""
+
+import html
+import re
+
+import httpx
+
+from relay.operator.listing import COUNTED
+from relay.web.admin.service import OFFERED
+from tests.conftest import Connection
+from tests.integration.web.seed import Seeded
+
+# The text of such a link begins with its count. A link to one job has its id instead, and a rate has a decimal point.
+_COUNT = re.compile(r'<a href="(/admin/(?:jobs|dead)\?[^"]+)">(\d+)(?: [^<]*)?</a>')
+_TAB = re.compile(r'<a href="([^"]+)"[^>]*>(\w+) <span class="count">([^<]+)</span>')
+_ROW = re.compile(r'scope="row"><a href="/admin/jobs/(\d+)"')
+
+
+async def listed(browser: httpx.AsyncClient, link: str) -> list[int]:
+    """Returns the ids of the jobs on the page that a link leads to, and on the pages after it."""
+    page = (await browser.get(html.unescape(link))).raise_for_status().text
+    following = re.search(r'rel="next" href="([^"]+)"', page)
+    return [*map(int, _ROW.findall(page)), *(await listed(browser, following[1]) if following else ())]
+
+
+async def tabs(browser: httpx.AsyncClient, query: str) -> dict[str, str]:
+    """Returns the counts of the tabs that have one."""
+    return {name: count for _, name, count in _TAB.findall((await browser.get(f"/admin/jobs?{query}")).text)}
+
+
+async def test_every_count_leads_to_as_many_jobs(
+    admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'relay-0-5e1f00d5',"
+        " locked_until = now() + interval '1 h' WHERE id = %s",
+        (seeded.waits,),
+    )
+    expected = {
+        # What needs attention, the destinations, the entities, and the unrouted jobs.
+        "/": [5, 1, 11, 1, *(1, 1, 20, 5, 1, 11, 1), *(6, 7, 7), 1],
+        "/destinations/billing": [1, 1, 20, 5, 5],
+        "/dead": [6, 7, 7],
+        f"/jobs/{seeded.heads[0]}": [6],
+        "/route": [1],
+    }
+    for path, counts in expected.items():
+        links = _COUNT.findall((await admin.get(f"/admin{path}")).text)
+        assert (path, sorted(int(count) for _, count in links)) == (path, sorted(counts))
+        for link, count in set(links):
+            assert (link, len(await listed(admin, link))) == (link, int(count))
+
+
+async def test_due_and_later_lead_to_different_jobs(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+    page = (await viewer.get("/admin/destinations/billing")).text
+    links = dict(re.findall(r'<dt>(Due|Later)</dt><dd><a href="([^"]+)"', page))
+    assert await listed(viewer, links["Due"]) == [seeded.binary]
+    assert await listed(viewer, links["Later"]) == [seeded.backoff]
+    assert (await viewer.get("/admin/jobs?due=soon")).status_code == 400
+
+
+async def test_a_change_of_all_keeps_the_filter_due(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+    page = (await admin.get("/admin/jobs?status=pending&due=later")).text
+    [link] = re.findall(r'href="([^"]+)">Cancel all', page)
+    assert f'name="ids" value="{seeded.backoff}"' in (await admin.get(html.unescape(link))).text
+
+
+async def test_a_tab_counts_and_lists_the_jobs_that_match_the_filters(
+    viewer: httpx.AsyncClient, seeded: Seeded
+) -> None:
+    assert seeded
+    expected = {
+        "": [14, 0, 20, 6, 1, 90, 0],
+        "status=dead&destination=billing&topic=order.paid": [1, 0, 20, 3, 0, 0, 0],
+        "destination=billing&entity=order-1": [0, 0, 6, 1, 0, 0, 0],
+    }
+    for query, counts in expected.items():
+        found = _TAB.findall((await viewer.get(f"/admin/jobs?{query}")).text)
+        assert [int(count) for _, _, count in found] == counts
+        assert [len(await listed(viewer, link)) for link, _, _ in found] == counts
+
+
+async def test_a_tab_that_stopped_counting_claims_no_exact_number(
+    viewer: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(0, %s)",
+        (COUNTED,),
+    )
+    exact = dict.fromkeys(("Running", "Blocked", "Dead", "Unrouted"), "0")
+    assert await tabs(viewer, "") == {"Pending": f"{COUNTED}+", **exact}
+
+
+async def test_an_entity_with_the_characters_of_a_query_leads_to_its_jobs(
+    viewer: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload, status, finished_at)"
+        " VALUES ('billing', 'a', 'a&b=#1+ü', '{}', 'dead', now()), ('billing', 'a', 'a', '{}', 'dead', now())"
+    )
+    for path in ("/", "/jobs", "/dead", "/jobs/1"):
+        [link] = re.findall(r'href="([^"]+)">a&amp;b=#1\+ü</a>', (await viewer.get(f"/admin{path}")).text)
+        assert (path, await listed(viewer, link)) == (path, [1])
+
+
+async def test_the_list_of_destinations_is_bounded_and_takes_any_other_name(
+    viewer: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1000, 2999) n")
+    await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('d2999', 'a', '{}')")
+    page = (await viewer.get("/admin/jobs?destination=d2999")).text
+    offered = re.findall(r'<option value="(\w+)">', page)
+    assert (len(offered), offered[:2], "d2999" in offered) == (OFFERED, ["billing", "d1000"], False)
+    assert _ROW.findall(page) == ["1"]
+
+
+async def test_lists_show_relative_times(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+    page = (await viewer.get("/admin/jobs?status=dead")).text
+    assert len(re.findall(r'<time datetime="[^"]+" title="[^"]+Z">\d+ h ago</time>', page)) == len(seeded.heads) + 3
