@@ -12,6 +12,8 @@ from relay.http.shortage import raise_if_short, require_descriptor
 
 FRESH_S = 5.0  # how long the addresses of a name are reused for new connections
 MOST_THREADS = 2_048
+# Tenants can enter any number of names.
+_MOST_REMEMBERED = 100_000
 # The part of the threads that may be busy when a look-up begins, by whether the name's last one found it.
 _PARTS = {True: 1.0, None: 7 / 8, False: 1 / 2}
 
@@ -45,6 +47,8 @@ class Resolver:
 
         def finish(outcome: Sequence[str] | Exception) -> None:
             self._running -= 1
+            if len(self._found) >= _MOST_REMEMBERED:
+                self._found.clear()
             if not isinstance(outcome, ShortageError):
                 self._found[host] = not isinstance(outcome, Exception)
             if isinstance(outcome, Exception):

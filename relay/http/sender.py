@@ -28,7 +28,7 @@ Route = tuple[str, Tls, str | None, str | tuple[str, ...], float]
 
 
 @dataclass(frozen=True, slots=True)
-class _Prepared:
+class Prepared:
     """What all attempts of a destination have in common. `head` has the request line, Host and proxy credentials."""
 
     destination: Destination
@@ -51,7 +51,7 @@ class Sender:
         self._contexts: dict[Tls, ssl.SSLContext] = {}
         self._transports: dict[Route, Transport] = {}
         self._tokens: dict[object, Tokens] = {}
-        self._prepared: dict[str, _Prepared] = {}
+        self._prepared: dict[str, Prepared] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -111,15 +111,13 @@ class Sender:
         which the connection is closed.
         """
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
-        prepared = self._prepared.get(destination.name)
-        if prepared is None or prepared.destination is not destination:
-            try:
-                prepared = self._prepared[destination.name] = self._prepare(destination)
-            except httpx.InvalidURL:
-                return Fault(ErrorClass.EGRESS, "the host in the URL is not a canonical address")
-            except OSError as error:
-                raise_if_short(error)
-                return _unusable(destination.tls, error)
+        try:
+            prepared = self._prepared_for(destination)
+        except httpx.InvalidURL:
+            return Fault(ErrorClass.EGRESS, "the host in the URL is not a canonical address")
+        except OSError as error:
+            raise_if_short(error)
+            return _unusable(destination.tls, error)
         lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
         head = f"{prepared.head}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
         try:
@@ -133,16 +131,22 @@ class Sender:
                 self.pool.close_idle()
             raise
 
-    def _prepare(self, destination: Destination) -> _Prepared:
+    def _prepared_for(self, destination: Destination) -> Prepared:
+        prepared = self._prepared.get(destination.name)
+        if prepared is None or prepared.destination is not destination:
+            prepared = self._prepared[destination.name] = self._prepare(destination)
+        return prepared
+
+    def _prepare(self, destination: Destination) -> Prepared:
         url = httpx.URL(destination.url)
         proxy = None if destination.proxy is None else httpx.URL(destination.proxy)
         transport, opened = self._transport(destination, url, proxy), opening("POST", url, proxy)
         if destination.oauth2 is None:
-            return _Prepared(destination, transport, opened)
+            return Prepared(destination, transport, opened)
         client = _client(destination)
         if client not in self._tokens:
             self._tokens[client] = Tokens(destination.oauth2, self.client_transport(destination))
-        return _Prepared(destination, AuthorizedTransport(transport, self._tokens[client]), opened)
+        return Prepared(destination, AuthorizedTransport(transport, self._tokens[client]), opened)
 
     def _transport(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Transport:
         tls, policy = destination.tls, destination.egress
@@ -163,7 +167,11 @@ class Sender:
 
 
 def _route(destination: Destination, url: httpx.URL) -> Route:
-    origin = f"{url.scheme}://{url.netloc.decode('ascii')}"
+    return route_of(destination, f"{url.scheme}://{url.netloc.decode('ascii')}")
+
+
+def route_of(destination: Destination, origin: str) -> Route:
+    """Return what destinations that share connections have in common."""
     return origin, destination.tls, destination.proxy, destination.egress, destination.connection_max_age_s
 
 

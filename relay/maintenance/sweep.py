@@ -4,12 +4,15 @@ import logging
 import random
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 
 from relay.config.sections import RetentionSection
+from relay.database.store.endpoints import FIRST
 from relay.database.store.jobs import Store
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token
 from relay.model.destination import Destination
+from relay.model.endpoint import PREFIX
 from relay.model.marks import Listing
 from relay.rules import unfinished
 from relay.rules.cooldown import Cooldown
@@ -33,6 +36,7 @@ class Sweeper:
 
     It reads `destinations` and `retention` in each step, since a reload may change them. While vacuum is held back,
     `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
+    `endpoints` has the settings of all endpoints, if there are any.
     """
 
     def __init__(
@@ -45,7 +49,9 @@ class Sweeper:
         wake: Callable[[str], None],
         on_reclaimed: Callable[[Sequence[Reclaimed]], None],
         rng: random.Random,
+        endpoints: Destination | None = None,
     ) -> None:
+        self._endpoints = [] if endpoints is None else [replace(endpoints, name=PREFIX)]
         self._store = store
         self._destinations = destinations
         self._retention = retention
@@ -56,6 +62,7 @@ class Sweeper:
         #: Stranded lanes found and repaired, since the start.
         self.repaired = 0
         self._repaired_up_to = ("", "")
+        self._endpoints_up_to = ("", "")
         self._reported_up_to = ("", 0)
         # Expired leases as of the last step, and when each was first found.
         self._expired_s: dict[Token, float] = {}
@@ -82,7 +89,7 @@ class Sweeper:
         due = [token for token, since_s in self._expired_s.items() if began_s - since_s >= _EXPIRED_FOR_S]
         reclaimed = 0
         for start in range(0, len(due), _RECLAIMED_AT_ONCE):
-            jobs = await self._store.reclaim(self._served(), due[start : start + _RECLAIMED_AT_ONCE])
+            jobs = await self._store.reclaim(self._all(), due[start : start + _RECLAIMED_AT_ONCE])
             self._report(jobs)
             reclaimed += len(jobs)
         if reclaimed >= _FOUND_AT_ONCE:
@@ -96,11 +103,7 @@ class Sweeper:
         Also reports dead jobs that hold back others.
         """
         stranded, self._repaired_up_to = await self._repair()
-        self.repaired += len(stranded)
-        for destination, entity_key in stranded:
-            # An error, since claims and settles strand no lane: each event shows a bug.
-            event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
-            self._wake(destination)
+        self._report_repaired(stranded)
         skipping = [each.name for each in self._served() if each.on_dead == "skip"]
         unblocked = await self._store.unblock_lanes(skipping, limit=self._retention().batch) if skipping else 0
         if unblocked:
@@ -111,10 +114,25 @@ class Sweeper:
         more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
         return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
 
+    async def repair_endpoints(self) -> float:
+        """Advances stranded lanes of endpoints. It never hurries, since endpoints in an outage may have millions."""
+        after, began_s = (self._endpoints_up_to if self._endpoints_up_to[0] else (FIRST, "")), time.monotonic()
+        stranded, self._endpoints_up_to = await self._store.repair_stranded(after, limit=_LANES_AT_ONCE, endpoints=True)
+        self._report_repaired(stranded)
+        return self._jittered(max(6 * self._retention().sweep_s, _FULL_PASS_FACTOR * (time.monotonic() - began_s)))
+
+    def _report_repaired(self, stranded: Sequence[tuple[str, str]]) -> None:
+        self.repaired += len(stranded)
+        for destination, entity_key in stranded:
+            # An error, since claims and settles strand no lane: each event shows a bug.
+            event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
+            self._wake(destination)
+
     async def _expired_leases(self) -> tuple[list[Token], float]:
         if (listing := await self._from_mark()) is None:
-            return await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
-        if not listing.complete and time.monotonic() >= self._next_pass_s:
+            return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
+        # No listing has the jobs of endpoints.
+        if (self._endpoints or not listing.complete) and time.monotonic() >= self._next_pass_s:
             return await self._full_pass()
         # A full pass may have found leases that the listing does not have. They need their second look too.
         ids = {id_ for id_, _, _ in self._expired_s}
@@ -124,7 +142,7 @@ class Sweeper:
     async def _full_pass(self) -> tuple[list[Token], float]:
         began_s = time.monotonic()
         try:
-            return await self._store.expired_leases(self._served(), limit=_FOUND_AT_ONCE)
+            return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
         finally:
             self._next_pass_s = time.monotonic() + _FULL_PASS_FACTOR * (time.monotonic() - began_s)
 
@@ -135,6 +153,9 @@ class Sweeper:
 
     def _served(self) -> list[Destination]:
         return list(self._destinations.values())
+
+    def _all(self) -> list[Destination]:
+        return [*self._served(), *self._endpoints]
 
     def _report(self, reclaimed: Sequence[Reclaimed]) -> None:
         self._on_reclaimed(reclaimed)

@@ -88,13 +88,14 @@ class Settled:
     """The result of a settle: the settled claims, the next jobs that it started, and the destinations of those now due.
 
     A batch may have two outcomes of one job: a late one of a claim whose lease has expired, and one of the next claim.
-    `discarded` has the jobs that a rule has ended.
+    `discarded` has the jobs that a rule has ended. An endpoint that has failed gets its next probe in `probe_in_s`.
     """
 
     tokens: frozenset[Token]
     started: list[Job]
     due: list[str]
     discarded: list[Discarded] = field(default_factory=list)
+    probe_in_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,7 +46,7 @@ class Job:
     `attempts` includes this attempt. `chained` is how many jobs of its lane were started in a row without a claim.
     `due_s` is when it was first due, on this process's monotonic clock. It is the job's age according to the database,
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
-    was replayed or redriven, so no rule discards it.
+    was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
     """
 
     id: int
@@ -68,6 +68,8 @@ class Job:
     due_s: float = field(default=0.0, compare=False)
     expires_s: float = field(default=math.inf, compare=False)
     revived: bool = False
+    tenant: str | None = None
+    endpoint_version: int | None = None
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
@@ -159,13 +161,24 @@ class Failure:
 
 
 @_value
+class Health:
+    """What an attempt says about this `version` of an endpoint; see `relay.rules.endpoint_attempt`."""
+
+    version: int
+    answered: bool
+    gone: bool
+    wait_s: float | None
+
+
+@_value
 class Settlement:
     """The outcome of one attempt, as it is written to the database.
 
     A `pending` job is due `delay_s` seconds after the database's now(). The attempt is not counted unless `charged`.
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
-    status of the `answer`, and a `discarded` one the `discard` that a rule has decided.
+    status of the `answer`, and a `discarded` one the `discard` that a rule has decided. An attempt at an
+    endpoint has its `health`.
     """
 
     job: Job
@@ -179,6 +192,7 @@ class Settlement:
     duration_s: float | None = field(default=None, compare=False)
     answer: int | None = None
     discard: Discard | None = None
+    health: Health | None = None
 
     @property
     def run_at_offset_s(self) -> float:
@@ -205,6 +219,7 @@ class Settlement:
             self.duration_s,
             self.answer,
             self.discard,
+            self.health,
         )
 
 

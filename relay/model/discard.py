@@ -3,8 +3,10 @@
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, get_args
 
-DiscardReason = Literal["expired", "superseded", "filtered"]
-DISCARD_REASONS: tuple[DiscardReason, ...] = get_args(DiscardReason)
+RuleReason = Literal["expired", "superseded", "filtered"]
+#: The reasons of the rules, and those that only the jobs of tenants can have.
+DiscardReason = RuleReason | Literal["no subscriber", "endpoint deleted", "forbidden"]
+DISCARD_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
 
 
 class LaneJob(NamedTuple):
@@ -24,6 +26,7 @@ class LaneJob(NamedTuple):
     keeps_turn: bool
     expires_in_s: float
     age_s: float
+    tenant: str | None = None
 
 
 class Discard(NamedTuple):

@@ -7,6 +7,9 @@ from relay.model.destination import Destination, Revealed, Signature
 
 #: The start of every endpoint's name. No configured destination can have a dot in its name.
 PREFIX = "ep."
+NAME_LENGTH = len(PREFIX) + 20
+#: The `endpoint_version` of a job that has another tenant than its endpoint, or a topic outside the catalogue.
+FORBIDDEN = 0
 
 EndpointState = Literal["active", "paused", "disabled"]
 

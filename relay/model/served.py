@@ -26,7 +26,7 @@ class ServedDestinations(Mapping[str, Destination]):
         return len(self._by_name)
 
     def watch(self, on_replaced: Callable[[Sequence[str]], None]) -> None:
-        """Calls `on_replaced` after each `replace`, with the names of the added, changed and removed destinations."""
+        """Calls `on_replaced` after each change, with the names of the added, changed and removed destinations."""
         self._watchers.append(on_replaced)
 
     def replace(self, destinations: Iterable[Destination]) -> None:
@@ -37,3 +37,12 @@ class ServedDestinations(Mapping[str, Destination]):
         self._by_name = after
         for on_replaced in self._watchers:
             on_replaced([*added_or_changed, *removed])
+
+    def update(self, destinations: Sequence[Destination], *, removed: Sequence[str]) -> None:
+        """Adds or replaces some destinations and removes others, at a cost that does not depend on the rest."""
+        self._by_name.update((each.name, each) for each in destinations)
+        for name in removed:
+            del self._by_name[name]
+        if names := [*(each.name for each in destinations), *removed]:
+            for on_replaced in self._watchers:
+                on_replaced(names)

@@ -15,6 +15,7 @@ from relay.model.destination import Destination
 from relay.rules.classify import requested_wait_s
 from relay.rules.decide import decide
 from relay.rules.discard import expires_s
+from relay.rules.endpoint_attempt import concealed, judged
 from relay.rules.flow_control import Signal, signal
 from relay.rules.request import headers
 from relay.telemetry import event
@@ -84,6 +85,8 @@ class Deliverer:
                 fault=bug,
             )
             result = Fault(ErrorClass.INTERNAL, f"{type(bug).__name__} in the relay; its log has the traceback")
+        if destination.tenancy is not None:
+            result = concealed(result)
         settlement = decide(
             job,
             result,
@@ -93,13 +96,8 @@ class Deliverer:
             rng=self._rng.random(),
             now_epoch_s=now_epoch_s,
         )
-        if attempt is not None:
-            settlement = _traced(attempt, result, settlement)
-        if settlement.status == "done":
-            return AttemptResult(settlement, "success")
-        if settlement.pauses:
-            return AttemptResult(settlement, "failure", _GONE_HOLD_S)
-        return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))
+        ended = judged(_ended(settlement, result, now_epoch_s), result, destination)
+        return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
 
     def _release(self, job: Job, lack: ShortageError, attempt: "Attempt | None") -> AttemptResult:
         """Ends an attempt for which this replica lacked a resource. Neither the job nor its destination is at fault."""
@@ -108,6 +106,14 @@ class Deliverer:
             event(logging.ERROR, "resources_exhausted", resource=lack.resource, advice=lack.remedy)
         self._lacked_s[lack.resource] = now_s
         return _released(job, "shortage", attempt)
+
+
+def _ended(settlement: Settlement, result: Result, now_epoch_s: float) -> AttemptResult:
+    if settlement.status == "done":
+        return AttemptResult(settlement, "success")
+    if settlement.pauses:
+        return AttemptResult(settlement, "failure", _GONE_HOLD_S)
+    return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))
 
 
 def _released(job: Job, outcome: Signal, attempt: "Attempt | None") -> AttemptResult:

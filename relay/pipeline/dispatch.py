@@ -16,6 +16,7 @@ from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
 from relay.rules.discard import expiry, may_be_superseded, rejection
 from relay.rules.fair_slots import FairSlots
+from relay.rules.tenant_slots import TenantSlots
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
@@ -28,7 +29,8 @@ class Dispatcher:
 
     `group` owns the tasks. `deliver` makes one attempt, `settle` takes its outcome, `remaining_s` returns how long a
     job's lease still lasts, and `wake` asks for a claim for a destination that has free capacity again.
-    `look_ahead` takes a job that a later one may supersede, and returns it through `on_seen`.
+    `look_ahead` takes a job that a later one may supersede, and returns it through `on_seen`. A dispatcher for
+    endpoints has a `tenant_limit`.
     """
 
     def __init__(
@@ -44,10 +46,11 @@ class Dispatcher:
         payload_budget_bytes: int,
         connection_budget: int,
         rng: random.Random,
+        tenant_limit: int | None = None,
     ) -> None:
         self._destinations = destinations
         self._queues = {name: DestinationQueue(each) for name, each in destinations.items()}
-        # The queues of removed destinations. If one is added again, its open requests still use up slots.
+        # The queues of removed destinations that have open requests. If one is added again, these still use up slots.
         self._removed: dict[str, DestinationQueue] = {}
         self._deliver = deliver
         self._settle = settle
@@ -55,7 +58,8 @@ class Dispatcher:
         self._wake = wake
         self._look_ahead = look_ahead
         self._payload_budget_bytes = payload_budget_bytes
-        self._slots = SharedSlots(connection_budget, on_admitted=self.reconsider)
+        rule = FairSlots(connection_budget) if tenant_limit is None else TenantSlots(connection_budget, tenant_limit)
+        self._slots = SharedSlots(rule, on_admitted=self.reconsider)
         self._rng = rng
         self._group = group
         self._tasks: set[asyncio.Task[None]] = set()
@@ -76,8 +80,10 @@ class Dispatcher:
                 self._removed[name] = queues.pop(name)
                 continue
             queues[name] = queue = queues.get(name) or self._removed.pop(name, None) or DestinationQueue(destination)
-            if queue.destination != destination:
+            if queue.destination is not destination:
                 queue.configure(destination)
+            if destination.tenancy is not None:
+                self._slots.rule.presume(queue.account, destination.tenancy.failures)
         self._queues = queues
         self._slots.forget([self._removed[name] for name in names if name not in queues])
         for name in names:
@@ -85,8 +91,9 @@ class Dispatcher:
                 queues[name].cancel_timer()
                 self._start(queues[name])
             else:
-                self._removed[name].cancel_timer()
-                self._release_waiting(self._removed[name])
+                removed = self._removed[name] if self._removed[name].open_requests else self._removed.pop(name)
+                removed.cancel_timer()
+                self._release_waiting(removed)
 
     def capacity(self, name: str) -> Capacity:
         """How many jobs may be claimed for a destination now. If any, their slots are kept until `report_backlog`."""
@@ -241,7 +248,7 @@ class Dispatcher:
         stuck = queue.account.waits and queue.account.fails
         if queue.waiting and (self._stopping or stuck or queue.flow.gives_up(now_s)):
             self._release_waiting(queue)
-        if not self._stopping:
+        if not self._stopping and self._serves(queue):
             queue.set_timer(now_s, self._on_timer)
 
     def _next(self, queue: DestinationQueue, now_s: float) -> Job | None:
@@ -290,6 +297,8 @@ class Dispatcher:
         settlement = result.settlement
         if (newest := queue.open_requests.pop(job.key)) is not None:
             settlement = self._settle_newest(queue, newest, settlement)
+        if not queue.open_requests and self._removed.get(job.destination) is queue:
+            self._slots.forget([self._removed.pop(job.destination)])
         self._settle(settlement.with_chain() if self._may_chain(queue, settlement, now_s) else settlement)
 
     def _settle_newest(self, queue: DestinationQueue, newest: Job, settlement: Settlement) -> Settlement:

@@ -25,6 +25,8 @@ _MOST_AHEAD = 4
 _STALE_S = 1.0
 # For how long the beat reports the last error of a destination.
 _RECENT_S = 600.0
+# Nothing is known of an endpoint that was just loaded, and it may hang.
+_FIRST_WINDOW = 4
 
 
 class DestinationQueue:
@@ -34,8 +36,11 @@ class DestinationQueue:
         self.destination = destination
         self.flow = FlowControl(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s)
         self._limit_share()
+        if destination.tenancy is not None:
+            self.flow.narrow(_FIRST_WINDOW)
+            self._follow_probing()
         #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
-        self.account = Account(destination.name)
+        self.account = Account(destination.name, destination.tenancy.tenant if destination.tenancy else "")
         self.short_of_slots = False
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
@@ -69,6 +74,11 @@ class DestinationQueue:
         if (old.rate_per_s_total is None) != (destination.rate_per_s_total is None):
             self._limit_share()
         self.flow.configure(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s, time.monotonic())
+        self._follow_probing()
+
+    def _follow_probing(self) -> None:
+        if self.destination.tenancy is not None and self.destination.tenancy.probing:
+            self.flow.probe()
 
     @property
     def _slots(self) -> int:
@@ -211,6 +221,8 @@ class DestinationQueue:
             self._last_failure = now_s, result.settlement.failure
         elif result.settlement.status == "done":
             self._delivered_s = now_s
+        if self.destination.tenancy is not None:
+            return  # a customer's outage is nothing for the operator's log
         state = self.flow.state(now_s)
         if state == "open" and not self._breaker_reported:
             self._breaker_reported = True

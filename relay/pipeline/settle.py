@@ -13,6 +13,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.store.jobs import Store
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
+from relay.model.endpoint import is_endpoint
 from relay.telemetry import event
 
 _BATCH = 500
@@ -137,4 +138,5 @@ def _log(batch: Sequence[Settlement], settled: Settled) -> None:
         elif settlement.pauses:
             event(logging.WARNING, "destination_paused", **about, why=why)
         elif settlement.status == "dead":
-            event(logging.WARNING, "job_dead", **about, attempts=job.attempts, why=why)
+            level = logging.INFO if is_endpoint(job.destination) else logging.WARNING
+            event(level, "job_dead", **about, attempts=job.attempts, why=why)

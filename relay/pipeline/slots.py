@@ -18,9 +18,9 @@ class SharedSlots:
     of a destination that waited in line and now holds a slot.
     """
 
-    def __init__(self, size: int, *, on_admitted: Callable[[str], None]) -> None:
+    def __init__(self, rule: FairSlots, *, on_admitted: Callable[[str], None]) -> None:
         #: The rule. Other threads may read its counts.
-        self.rule = FairSlots(size)
+        self.rule = rule
         self._on_admitted = on_admitted
         self._timer: asyncio.TimerHandle | None = None
 

@@ -4,8 +4,8 @@
 |------------|-----------------------------------------------------------------------------------------------------|
 | expired    | is past its `expires_at`, or older than the destination's `max_age_s`                               |
 | filtered   | has a payload that the destination's `filter` rejects                                               |
-| superseded | has a topic in `latest_only`, and the next job of its lane that stays has the same topic, waits, is |
-|            | due, passes the filter and expires no earlier                                                       |
+| superseded | has a topic in `latest_only`, and the next job of its lane that stays has the same topic and tenant,|
+|            | waits, is due, passes the filter and expires no earlier                                             |
 
 No rule applies to a job that a person has replayed or redriven. The statements of `sql/rules` check a decision again
 once they have locked the job's row.
@@ -90,7 +90,8 @@ def _reason(
     # would then never be sent. So such a job is superseded when it has been claimed.
     if successor is None or job.keeps_turn:
         return None
-    return "superseded" if successor.topic == job.topic and _left_s(successor, destination) >= left_s else None
+    same = (successor.topic, successor.tenant) == (job.topic, job.tenant)
+    return "superseded" if same and _left_s(successor, destination) >= left_s else None
 
 
 def _left_s(job: LaneJob, destination: Destination) -> float:

@@ -59,10 +59,14 @@ def most_for_one(size: int) -> int:
 class Account:
     """What the rule knows of one destination. Only `FairSlots` changes it."""
 
-    __slots__ = ("answered_s", "fails", "falters_left", "held", "held_of_quarter", "name", "standing", "waits")
+    __slots__ = (
+        *("answered_s", "fails", "falters_left", "held", "held_of_quarter"),
+        *("name", "standing", "tenant", "waits"),
+    )
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, tenant: str = "") -> None:
         self.name = name
+        self.tenant = tenant
         self.held = 0
         #: How many of these it got since it began to fail.
         self.held_of_quarter = 0
@@ -145,6 +149,11 @@ class FairSlots:
         elif outcome in {"failure", "outage"}:
             self._stand(account, "faltering" if account.falters_left else "failing")
             account.falters_left = max(0, account.falters_left - 1)
+
+    def presume(self, account: Account, failures: int) -> None:
+        """Sets the standing of an untried destination by its failures in a row elsewhere."""
+        if failures and account.standing == "untried" and not account.waits:
+            self._stand(account, "faltering" if failures <= FALTERS else "failing")
 
     def forget(self, account: Account) -> None:
         """Takes a destination out of its line, and makes it untried. It keeps its slots."""

@@ -221,6 +221,14 @@ class FlowControl:
             self._waiting = "held"
             self._until_s = now_s + wait_s
 
+    def narrow(self, window: int) -> None:
+        """Continues with at most this window, which grows as usual."""
+        self._window = min(self._window, window)
+
+    def probe(self) -> None:
+        """Enters the state half_open, since the destination is known to have failed elsewhere."""
+        self._closed, self._until_s = False, -math.inf
+
     def end_wait(self, now_s: float) -> None:
         """Ends the states open and held at once; half_open follows."""
         self._until_s = min(self._until_s, now_s)

@@ -9,6 +9,7 @@
 |                                            | else the producer's, if valid by W3C Trace Context            |
 | Relay-Topic, Relay-Entity-Key              | the entity key only if there is one; percent-encoded          |
 | Relay-Sequence, Relay-Attempt              | the job's id, and the number of this attempt                  |
+| Relay-Tenant                               | the job's tenant, if it has one; percent-encoded              |
 | Relay-Redrive                              | `true` on a redrive after this job, or a later one, arrived   |
 | the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
 | the destination's headers, then the row's  | never one of RESERVED_HEADERS, which has all of the above     |
@@ -16,15 +17,19 @@
 
 If the destination and the row have the same header, only the destination's is sent, so that no producer can replace an
 operator's credentials.
+
+An endpoint gets no Relay-Tenant. It gets the trace context, Relay-Sequence and the row's headers only if
+`endpoints.reveal` lists them.
 """
 
 import re
 from itertools import chain
+from typing import get_args
 from urllib.parse import quote
 
 from relay import __version__
 from relay.model.delivery import Job
-from relay.model.destination import Destination, Signature
+from relay.model.destination import Destination, Revealed, Signature
 from relay.rules.signing import hmac_headers, signature
 
 # In lower case. The table's constraint job_headers_leave_reserved_names_alone has the same names.
@@ -32,7 +37,7 @@ RESERVED_HEADERS = frozenset(
     {
         *("content-type", "user-agent", "idempotency-key", "traceparent", "tracestate"),
         *("webhook-id", "webhook-timestamp", "webhook-signature"),
-        *("relay-topic", "relay-entity-key", "relay-sequence", "relay-attempt", "relay-redrive"),
+        *("relay-topic", "relay-entity-key", "relay-sequence", "relay-attempt", "relay-redrive", "relay-tenant"),
         *("host", "content-length", "transfer-encoding", "expect"),
         # Hop-by-hop headers (RFC 9110, section 7.6.1).
         *("connection", "keep-alive", "te", "trailer", "upgrade"),
@@ -41,6 +46,7 @@ RESERVED_HEADERS = frozenset(
 )
 RESERVED_PREFIXES = ("relay-", "webhook-", "proxy-")
 
+_EVERYTHING = frozenset(get_args(Revealed))
 _USER_AGENT = f"outbox-relay/{__version__}"
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _VALUE = re.compile(r"(?:[!-~](?:[\t -~]*[!-~])?)?")
@@ -76,27 +82,24 @@ def headers(
             ("webhook-timestamp", str(timestamp_s)),
             ("webhook-signature", signature(destination.secrets, key, timestamp_s, job.body)),
         ]
-    if traceparent is None and job.traceparent is not None and valid_traceparent(job.traceparent):
-        traceparent = job.traceparent
-        tracestate = job.tracestate if job.tracestate is not None and valid_tracestate(job.tracestate) else None
-    if traceparent is not None:
-        sent.append(("traceparent", traceparent))
-    if tracestate is not None:
-        sent.append(("tracestate", tracestate))
-    sent += [
-        ("Relay-Topic", _percent_encoded(job.topic)),
-        ("Relay-Sequence", str(job.id)),
-        ("Relay-Attempt", str(job.attempts)),
-    ]
+    reveal = _EVERYTHING if destination.tenancy is None else destination.tenancy.reveal
+    if (traceparent or job.traceparent) and "trace_context" in reveal:
+        sent += _trace_context(job, traceparent, tracestate)
+    sent.append(("Relay-Topic", _percent_encoded(job.topic)))
+    if "sequence" in reveal:
+        sent.append(("Relay-Sequence", str(job.id)))
+    sent.append(("Relay-Attempt", str(job.attempts)))
     if job.entity_key is not None:
         sent.append(("Relay-Entity-Key", _percent_encoded(job.entity_key)))
+    if job.tenant is not None and destination.tenancy is None:
+        sent.append(("Relay-Tenant", _percent_encoded(job.tenant)))
     if job.redrive:
         sent.append(("Relay-Redrive", "true"))
     fixed = len(sent)
     for each in destination.signatures:
         sent += hmac_headers(each, key, timestamp_s, job.body)
     sent += destination.headers
-    if job.headers:
+    if job.headers and "headers" in reveal:
         sent += _row_headers(job, sent[fixed:])
     for each in destination.signatures:
         sent += _default_headers(each, job.topic, key, sent[fixed:])
@@ -132,6 +135,13 @@ def valid_tracestate(text: str) -> bool:
     members = [stripped for member in text.split(",") if (stripped := member.strip(" \t"))]
     keys = {found[1] for member in members if (found := _TRACESTATE_MEMBER.fullmatch(member))}
     return 0 < len(members) == len(keys) <= 32
+
+
+def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) -> list[tuple[str, str]]:
+    if traceparent is None and job.traceparent is not None and valid_traceparent(job.traceparent):
+        traceparent = job.traceparent
+        tracestate = job.tracestate if job.tracestate is not None and valid_tracestate(job.tracestate) else None
+    return [(name, value) for name, value in (("traceparent", traceparent), ("tracestate", tracestate)) if value]
 
 
 def _row_headers(job: Job, operators: list[tuple[str, str]]) -> list[tuple[str, str]]:

@@ -3,7 +3,7 @@
 A job passes claim → dispatch → deliver → settle. Beside that run the listener and the loops scout, glance, beat,
 renew, supersede, reclaim, heal, expire, scan, route, retain, replay and sample. Stages do not import each other: each
 gets what it needs of another as a function. The methods `_on_claimed`, `_on_outcome` and `_on_settled` hand jobs from
-one stage to the next.
+one stage to the next. With the section `endpoints`, `relay.runtime.endpoints` adds a second claim and dispatch.
 
 A reload changes the settings and `destinations` here, and the parts ask for them when they need them.
 """
@@ -26,6 +26,7 @@ from relay.database.store.jobs import Store
 from relay.database.store.marks import unfinished_since
 from relay.http.sender import Sender
 from relay.maintenance.discarding import Discarder
+from relay.maintenance.endpoints import EndpointKeeper
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.replay import Replayer
 from relay.maintenance.retention import Retainer
@@ -35,10 +36,12 @@ from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
+from relay.model.endpoint import is_endpoint
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.beat import Beat
 from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.claim.fronts import Fronts
 from relay.pipeline.claim.glance import Glance
 from relay.pipeline.claim.policy import ClaimPolicy
@@ -49,6 +52,7 @@ from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.listen import Listener
 from relay.pipeline.settle import Settler
 from relay.pipeline.supersede import Superseder
+from relay.runtime.endpoints import Endpoints
 from relay.runtime.loop import Loop
 from relay.runtime.shutdown import stop
 from relay.telemetry.instruments import Connections, Sources
@@ -58,8 +62,15 @@ if TYPE_CHECKING:
     from relay.telemetry.traces import Traces  # imported only where spans are exported; see relay.telemetry.otlp
 
 
+# A stopping replica leaves the fleet once these loops have ended.
+_CLAIMING = ("claim", "endpoint_claim", "beat")
+
+
 class Replica:
-    """One replica. `locked_by` names it in leases, and `name` its connections; both are unique to this process."""
+    """One replica. `locked_by` names it in leases, and `name` its connections; both are unique to this process.
+
+    It needs an `endpoint_sender` if the settings have the section `endpoints`.
+    """
 
     def __init__(
         self,
@@ -71,6 +82,7 @@ class Replica:
         database: Database,
         sender: Sender,
         traces: "Traces | None",
+        endpoint_sender: Sender | None = None,
     ) -> None:
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
@@ -82,7 +94,7 @@ class Replica:
         self.started = False
         self._settings = settings
         self._database = database
-        self._sender = sender
+        self._senders = [each for each in (sender, endpoint_sender) if each is not None]
         self._traces = traces
         self._group = asyncio.TaskGroup()
         self._stop_requested = asyncio.Event()
@@ -92,8 +104,11 @@ class Replica:
         rng = random.Random()
 
         # The pipeline
-        lease_s = settings.replica.lease_s
-        self._store = Store(database, locked_by=locked_by, lease_s=lease_s, keep_done=settings.retention.done_s > 0)
+        lease_s, policy = settings.replica.lease_s, settings.resolved_endpoints()
+        keep_done = settings.retention.done_s > 0
+        payload_budget_bytes = settings.replica.payload_budget_bytes // len(self._senders)
+        flag = IdleFlag(notify=settings.replica.notify, hears=lambda: self._listener.hears)
+        self._store = Store(database, locked_by=locked_by, lease_s=lease_s, keep_done=keep_done, endpoints=policy)
         self._leases = LeaseKeeper(self._store, lease_s)
         self._settler = Settler(self._store, on_settled=self._on_settled)
         self._dispatcher = Dispatcher(
@@ -104,7 +119,7 @@ class Replica:
             remaining_s=self._leases.remaining_s,
             wake=self._wake_destination,
             look_ahead=self._look_ahead,
-            payload_budget_bytes=settings.replica.payload_budget_bytes,
+            payload_budget_bytes=payload_budget_bytes,
             connection_budget=sender.pool.size,
             rng=rng,
         )
@@ -114,7 +129,7 @@ class Replica:
             self.destinations,
             settings.replica,
             dispatcher=self._dispatcher,
-            hears=lambda: self._listener.hears,
+            flag=flag,
             wake_loop=self.wake,
             clock=time.monotonic,
             rng=rng,
@@ -126,7 +141,7 @@ class Replica:
             settings.database.current_listen_dsn,
             settings.database.current_dsn,
             on_notify=self._on_notify,
-            on_gap=lambda: self.wake("scout"),
+            on_gap=self._on_gap,
             connect_timeout_s=settings.database.connect_timeout_s,
             connection_max_age_s=settings.database.connection_max_age_s,
             name=f"{name} listen",
@@ -152,6 +167,7 @@ class Replica:
             wake=self._wake_destination,
             on_reclaimed=self._tally.reclaimed,
             rng=rng,
+            endpoints=policy.template if policy else None,
         )
         discarder = Discarder(discards, self.destinations, self._retention, rng=rng)
         retainer = Retainer(self._store, self.destinations, self._retention, wake=self._wake_destination, rng=rng)
@@ -182,12 +198,43 @@ class Replica:
             "replay": Replayer(database).step,
             "sample": self.sampler.step,
         }
+
+        # Endpoints
+        self._endpoints: Endpoints | None = None
+        if policy is not None and endpoint_sender is not None:
+            self._endpoints = Endpoints(
+                policy,
+                settings.replica,
+                database=database,
+                store=self._store,
+                flag=flag,
+                group=self._group,
+                deliver=Deliverer(endpoint_sender.send, rng, traces, epoch_s=self.clock.epoch_s).deliver,
+                on_claimed=self._on_claimed,
+                settle=self._on_outcome,
+                remaining_s=self._leases.remaining_s,
+                wake_loop=self.wake,
+                epoch_s=self.clock.epoch_s,
+                payload_budget_bytes=payload_budget_bytes,
+                connection_budget=endpoint_sender.pool.size,
+                rng=rng,
+            )
+            keeper = EndpointKeeper(database, self._store, discards, policy, self._retention, actor=locked_by, rng=rng)
+            steps |= {
+                "endpoint_claim": self._settler.hold_back(self._endpoints.claim),
+                "endpoint_scout": self._endpoints.scout,
+                "endpoint_heal": self._sweeper.repair_endpoints,
+                "endpoint_chores": keeper.do_chores,
+                "endpoint_lapse": keeper.end_lapsed,
+            }
+        self._dispatchers = [self._dispatcher, *([self._endpoints.dispatcher] if self._endpoints else [])]
         self.loops = {name: Loop(name, step, rng) for name, step in steps.items()}
 
     async def run(self) -> None:
         """Runs until `stop`; then finishes what is in flight and writes its outcomes."""
         async with self._group as group:
-            runs = {name: loop.run for name, loop in self.loops.items() if name != "beat"} | {"claim": self._claim}
+            runs = {name: loop.run for name, loop in self.loops.items() if name not in _CLAIMING}
+            runs["claim"] = self._claim
             tasks = {name: group.create_task(run(), name=name) for name, run in runs.items()}
             if self._settings.replica.notify:
                 tasks["listen"] = group.create_task(self._listener.run(), name="listen")
@@ -196,7 +243,7 @@ class Replica:
             await stop(
                 self.loops,
                 tasks,
-                dispatcher=self._dispatcher,
+                dispatchers=self._dispatchers,
                 settler=self._settler,
                 sample=self.sampler.step,
                 drain_s=self._settings.replica.drain_s,
@@ -205,8 +252,8 @@ class Replica:
 
     def stop(self) -> None:
         """Ends `run`: no more jobs start, and those in flight may finish. A second call cuts them off."""
-        if self.stopping:
-            self._dispatcher.cut_off()
+        for dispatcher in self._dispatchers if self.stopping else ():
+            dispatcher.cut_off()
         self._stop_requested.set()
 
     @property
@@ -214,9 +261,16 @@ class Replica:
         """Whether `stop` was called."""
         return self._stop_requested.is_set()
 
+    @property
+    def has_endpoints(self) -> bool:
+        """Whether it serves the endpoints of tenants."""
+        return self._endpoints is not None
+
     def wake(self, loop: str) -> None:
-        """Ends the wait before the next step of a loop."""
+        """Ends the wait before the next step of a loop. What the scout has to know may concern endpoints too."""
         self.loops[loop].wake()
+        if loop == "scout" and self._endpoints is not None:
+            self._endpoints.poll_in(0.0)
 
     def configure(self, settings: Settings, destinations: Sequence[Destination]) -> None:
         """Uses these settings and destinations from now on.
@@ -246,24 +300,39 @@ class Replica:
             listening=lambda: self._listener.hears if self._settings.replica.notify else None,
             listen_failures=lambda: self._listener.failures,
             clock_offset_s=lambda: self.clock.offset_s,
+            endpoints_cached=lambda: len(self._endpoints.cache) if self._endpoints else 0,
+            endpoints_unusable=lambda: self._endpoints.cache.unusable if self._endpoints else 0,
         )
 
     async def _claim(self) -> None:
-        """Runs the loops claim and beat; after that, tells the others that this replica starts no more jobs."""
-        await asyncio.gather(self.loops["claim"].run(), self.loops["beat"].run())
+        """Runs the claims and the beat; after that, tells the others that this replica starts no more jobs."""
+        await asyncio.gather(*(self.loops[name].run() for name in _CLAIMING if name in self.loops))
         # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):
             await self._fleet.leave(idle=self._claim_policy.idle)
 
     def _connections(self) -> Connections:
-        pool = self._sender.pool
-        return Connections(pool.size, pool.busy, len(pool.idle), self._dispatcher.slots.waiting)
+        pools = [each.pool for each in self._senders]
+        return Connections(
+            budget=sum(each.size for each in pools),
+            busy=sum(each.busy for each in pools),
+            idle=sum(len(each.idle) for each in pools),
+            waiting=self._dispatcher.slots.waiting,
+        )
 
     def _retention(self) -> RetentionSection:
         return self._settings.retention
 
     def _wake_destination(self, name: str) -> None:
-        self._claim_policy.wake(name)
+        if self._endpoints is not None and is_endpoint(name):
+            self._endpoints.wake(name)
+        else:
+            self._claim_policy.wake(name)
+
+    def _on_gap(self) -> None:
+        self.wake("scout")
+        if self._endpoints is not None:
+            self._endpoints.on_gap()
 
     def _on_notify(self, payload: str) -> None:
         """Passes a NOTIFY on to the loop that it is meant for."""
@@ -274,6 +343,8 @@ class Replica:
                 self.wake("replay")
             case _:
                 self._claim_policy.on_notify(payload)
+                if is_endpoint(payload):
+                    self._wake_destination(payload)
 
     def _on_claimed(self, jobs: Sequence[Job], since_s: float) -> None:
         self._tally.claim(jobs, since_s)
@@ -283,6 +354,9 @@ class Replica:
 
     def _dispatch(self, jobs: Sequence[Job], since_s: float) -> None:
         self._leases.add(jobs, since_s)
+        if self._endpoints is not None:
+            self._endpoints.accept([job for job in jobs if is_endpoint(job.destination)])
+            jobs = [job for job in jobs if not is_endpoint(job.destination)]
         self._dispatcher.accept(jobs)
 
     def _look_ahead(self, job: Job, destination: Destination) -> None:
@@ -310,3 +384,5 @@ class Replica:
             self._wake_destination(name)
         if any(each.status == "pending" and each.charged for each in batch):
             self.wake("scout")  # it learns when the retries are due
+        if settled.probe_in_s is not None and self._endpoints is not None:
+            self._endpoints.poll_in(settled.probe_in_s)

@@ -20,10 +20,13 @@ from relay.database.schema.migrate import compare
 from relay.database.schema.problems import refuse_problems
 from relay.database.store.clock import Clock
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
+from relay.http.endpoint_sender import EndpointSender
 from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
 from relay.model.destination import Destination
+from relay.operator.endpoints.catalogue import unserved
 from relay.operator.registry import Destinations
+from relay.rules.connection_budget import LEAST
 from relay.runtime.loop import Loop
 from relay.runtime.reload import Reloader
 from relay.runtime.replica import Replica
@@ -61,7 +64,10 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     name = f"relay {locked_by[-_NAME_BYTES:]}"
     database = _database(settings, name, on_event_lost=lambda why: _report_lost_event(replica, why))
     budget = obtain_budget(settings.replica.connection_budget, pool_size=settings.database.pool_size)
-    sender, traces = Sender(budget.size), otlp.traces(locked_by, continued=settings.tracing.attempts == "child")
+    # Endpoints have half of the budget, and can take nothing of the other half.
+    endpoint_sender = EndpointSender(max(LEAST, budget.size // 2)) if settings.endpoints.is_present else None
+    sender = Sender(endpoint_sender.pool.size if endpoint_sender else budget.size)
+    traces = otlp.traces(locked_by, continued=settings.tracing.attempts == "child")
     replica = Replica(
         settings,
         destinations,
@@ -70,6 +76,7 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
         database=database,
         sender=sender,
         traces=traces,
+        endpoint_sender=endpoint_sender,
     )
     # Health and metrics are available even while the replica waits for the database or stops.
     series = Series(replica.sources(), settings.web.metrics_destinations)
@@ -78,13 +85,13 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
         comparison = await _retried(lambda: compare(settings.database.current_dsn()))
         if not comparison.usable:
             raise SchemaError(comparison.sentence)
-        async with database, sender:
+        async with database, sender, endpoint_sender or contextlib.nullcontext():
             await database.wait(_STARTUP_S)
             await _retried(lambda: refuse_problems(comparison, database))
             await _retried(lambda: _read_clock(replica.clock, database))
             for skipped_name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=skipped_name, why=why)
-            await _retried(lambda: _check_registry(database, destinations, skipped.keys()))
+            await _retried(lambda: _check_registry(database, settings, destinations, skipped.keys()))
             for why in budget.warnings(settings.replica.connection_budget, destinations):
                 event(logging.WARNING, "connection_budget_low", why=why)
             watchdog.forward_to(lambda number: _stop(replica, number))
@@ -198,7 +205,7 @@ def reload_on_change(replica: Replica, sender: Sender, database: Database, confi
     """Adds a loop that applies a changed configuration, and does so at once after SIGHUP."""
 
     async def compare(destinations: Sequence[Destination], skipped: AbstractSet[str]) -> None:
-        await _check_registry(database, destinations, skipped)
+        await _check_registry(database, configuration.settings, destinations, skipped)
 
     reloader = Reloader(configuration, replica=replica, sender=sender, compare=compare)
     loop = Loop("reload", reloader.step, random.Random())
@@ -212,13 +219,17 @@ def reload_on_change(replica: Replica, sender: Sender, database: Database, confi
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload)
 
 
-async def _check_registry(database: Database, destinations: Sequence[Destination], skipped: AbstractSet[str]) -> None:
+async def _check_registry(
+    database: Database, settings: Settings, destinations: Sequence[Destination], skipped: AbstractSet[str]
+) -> None:
     """Logs where the registry differs from the configuration. Also logs if the configuration has no destination.
 
     Only `relay sync` changes the registry.
     """
     registered = {r.name: r for r in await Destinations(database).registered() if not r.retired}
-    if not destinations:
+    if sentence := await unserved(database, configured=settings.endpoints.is_present):
+        event(logging.WARNING, "endpoints_differ", advice=sentence)
+    if not destinations and not settings.endpoints.is_present:
         event(logging.ERROR, "no_destinations", advice="name the configuration file with --config or RELAY_CONFIG")
     for destination in destinations:
         known = registered.get(destination.name)

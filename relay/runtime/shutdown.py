@@ -28,7 +28,7 @@ async def stop(
     loops: Mapping[str, Loop],
     tasks: Mapping[str, asyncio.Task[None]],
     *,
-    dispatcher: Dispatcher,
+    dispatchers: Collection[Dispatcher],
     settler: Settler,
     sample: Callable[[], Awaitable[object]],
     drain_s: float,
@@ -44,11 +44,12 @@ async def stop(
         loops[name].stop()
     if "listen" in tasks:
         tasks["listen"].cancel()
-    dispatcher.stop()
+    for dispatcher in dispatchers:
+        dispatcher.stop()
     # The claim under way may still bring jobs, which the dispatcher releases.
     await asyncio.wait([tasks["claim"]], timeout=drain_s)
     tasks["claim"].cancel()
-    cut_off = await dispatcher.drain(max(0.0, began_s + drain_s - time.monotonic()))
+    cut_off = sum([await each.drain(max(0.0, began_s + drain_s - time.monotonic())) for each in dispatchers])
     if cut_off:
         event(logging.WARNING, "drain_cut_off", jobs=cut_off, drain_s=drain_s)
     await _write_last_outcomes(settler, min(time.monotonic() + _SETTLE_S, began_s + grace_s - _CLOSING_S))

@@ -2,7 +2,8 @@
 
 docs/reference/metrics.md lists them.
 
-Labels are destinations, error classes, loops, reasons and the version, and never an id, a key or a URL.
+Labels are destinations, error classes, loops, reasons and the version, and never an id, a key, a URL, an endpoint or a
+tenant.
 """
 
 import operator
@@ -57,6 +58,8 @@ class Sources:
     listening: Callable[[], bool | None]
     listen_failures: Callable[[], int]
     clock_offset_s: Callable[[], float | None]
+    endpoints_cached: Callable[[], int] = int
+    endpoints_unusable: Callable[[], int] = int
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,6 +164,12 @@ def _breaker(sources: Sources) -> Values:
     ]
 
 
+def _endpoint_jobs(sources: Sources) -> Values:
+    counts = sources.tally.endpoints
+    ended = {"delivered": counts.delivered, "dead": counts.dead, "discarded": sum(list(counts.discarded.values()))}
+    return [((outcome,), jobs) for outcome, jobs in ended.items()]
+
+
 def _loops(sources: Sources) -> Values:
     return [((name,), behind_s) for name, behind_s in sources.behind_s()]
 
@@ -233,6 +242,38 @@ INSTRUMENTS = (
         labels=(),
         meaning="Events of the relay that could not be written.",
         values=lambda s: [((), s.tally.events_lost)],
+    ),
+    Instrument(
+        kind="counter",
+        name="relay.endpoint.jobs",
+        unit="{job}",
+        labels=("outcome",),
+        meaning="Jobs of all endpoints that were delivered, dead or discarded. No other metric counts them.",
+        values=_endpoint_jobs,
+    ),
+    Instrument(
+        kind="counter",
+        name="relay.endpoint.attempts.failed",
+        unit="{attempt}",
+        labels=("error_class",),
+        meaning="Failed attempts at all endpoints by error class, probes included.",
+        values=lambda s: [((error_class,), number) for error_class, number in s.tally.endpoints.failed.items()],
+    ),
+    Instrument(
+        kind="counter",
+        name="relay.endpoint.unusable",
+        unit="{endpoint}",
+        labels=(),
+        meaning="Times that an endpoint had due jobs but could not be used, most often for lack of its key.",
+        values=lambda s: [((), s.endpoints_unusable())],
+    ),
+    Instrument(
+        kind="gauge",
+        name="relay.endpoint.cached",
+        unit="{endpoint}",
+        labels=(),
+        meaning="Endpoints that this replica has loaded.",
+        values=lambda s: [((), s.endpoints_cached())],
     ),
     _slots("relay.slots.used", "Requests in flight.", lambda s: s.used),
     _slots("relay.slots.limit", "Maximum number of requests in flight: max_in_flight.", lambda s: s.limit),
@@ -332,6 +373,7 @@ INSTRUMENTS = (
 DISTRIBUTIONS = (
     _seconds("relay.attempt.duration", "Duration of attempts.", lambda c: c.attempt_s),
     _seconds("relay.delivery.latency", "Time from a job's insert, or its run_at, to the 2xx.", lambda c: c.latency_s),
+    _statements("relay.endpoint.latency", "s", "The same for all endpoints together.", lambda t: t.endpoints.latency_s),
     _statements("relay.claim.duration", "s", "Duration of claims.", lambda t: t.claim_s),
     _statements("relay.claim.size", "{job}", "Jobs in each claim.", lambda t: t.claim_jobs),
     _statements("relay.settle.duration", "s", "Duration of settles.", lambda t: t.settle_s),

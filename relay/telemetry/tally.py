@@ -6,6 +6,7 @@ OpenTelemetry's own instruments are not used, since each call of one takes about
 import math
 import time
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -13,6 +14,7 @@ from typing import NamedTuple
 from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import ErrorClass, Job, Settlement
 from relay.model.discard import DISCARD_REASONS, Discarded
+from relay.model.endpoint import is_endpoint
 from relay.rules.request import valid_traceparent
 
 # outbox.traffic has the same buckets, and its statements their number.
@@ -75,6 +77,8 @@ class Tally:
     def __init__(self, destinations: Iterable[str]) -> None:
         self.of: dict[str, Counts] = {}
         self.add(destinations)
+        #: The counts of all endpoints together.
+        self.endpoints = Counts(discarded=Counter())
         self.claim_s = Buckets(_STATEMENT_S)
         self.claim_jobs = Buckets(_BATCH)
         self.settle_s = Buckets(_STATEMENT_S)
@@ -98,7 +102,7 @@ class Tally:
     def started(self, jobs: Iterable[Job]) -> None:
         """Counts jobs whose lease this replica now holds."""
         for job in jobs:
-            counts = self.of[job.destination]
+            counts = self.of.get(job.destination, self.endpoints)
             counts.claimed += 1
             if job.traceparent is not None and not job.is_retry and not valid_traceparent(job.traceparent):
                 counts.malformed += 1
@@ -107,7 +111,7 @@ class Tally:
         """Counts an attempt that has ended. A job that is released unsent had none."""
         if settlement.duration_s is None:
             return
-        counts = self.of[settlement.job.destination]
+        counts = self.of.get(settlement.job.destination, self.endpoints)
         counts.attempt_s.add(settlement.duration_s)
         if settlement.status == "done":
             counts.latency_s.add(time.monotonic() - settlement.job.due_s)
@@ -119,7 +123,7 @@ class Tally:
         self.settle_jobs.add(len(batch))
         for settlement in batch:
             job = settlement.job
-            counts = self.of[job.destination]
+            counts = self.of.get(job.destination, self.endpoints)
             if job.token not in settled.tokens:
                 counts.fenced += 1
                 continue
@@ -136,14 +140,14 @@ class Tally:
     def discarded(self, jobs: Iterable[Discarded]) -> None:
         """Counts jobs that a rule has discarded. An expired one may belong to a destination of other replicas."""
         for job in jobs:
-            if job.destination not in self.of:
+            if job.destination not in self.of and not is_endpoint(job.destination):
                 self.add([job.destination])
-            self.of[job.destination].discarded[job.discard_reason] += 1
+            self.of.get(job.destination, self.endpoints).discarded[job.discard_reason] += 1
 
     def reclaimed(self, jobs: Iterable[Reclaimed]) -> None:
         """Counts jobs that were reclaimed after their lease expired."""
         for job in jobs:
-            counts = self.of[job.destination]
+            counts = self.of.get(job.destination, self.endpoints)
             counts.reclaimed += 1
             counts.failed[ErrorClass.LEASE_EXPIRED] += 1
             counts.dead += job.status == "dead"

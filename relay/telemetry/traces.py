@@ -34,6 +34,7 @@ from relay import __version__
 from relay.model.delivery import Answer, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
+from relay.model.endpoint import is_endpoint
 from relay.rules.request import valid_traceparent, valid_tracestate
 from relay.telemetry.providers import close, resource
 from relay.telemetry.variables import batch_size
@@ -57,7 +58,8 @@ class Traces:
 
     def attempt(self, job: Job, destination: Destination) -> "Attempt":
         """Begins the span of one attempt, below or linked to the producer's if the job has a valid trace context."""
-        return Attempt(self._start(job, f"deliver {destination.name}", SpanKind.CLIENT, _attributes(job, destination)))
+        name = _span_name("deliver", destination.name)
+        return Attempt(self._start(job, name, SpanKind.CLIENT, _attributes(job, destination)))
 
     def discarded(self, jobs: Sequence[Discarded]) -> None:
         """Records jobs that a rule has just discarded, each where the span of its attempt would have been."""
@@ -71,7 +73,7 @@ class Traces:
                 "outbox.discard_reason": job.discard_reason,
                 **({} if job.superseded_by is None else {"outbox.superseded_by": str(job.superseded_by)}),
             }
-            self._start(job, f"discard {job.destination}", SpanKind.INTERNAL, attributes).end()
+            self._start(job, _span_name("discard", job.destination), SpanKind.INTERNAL, attributes).end()
 
     def _start(self, job: Job | Discarded, name: str, kind: SpanKind, attributes: Attributes) -> Span:
         producer, parent, links = _producer(job), _ROOT, None
@@ -189,6 +191,11 @@ def _producer(job: Job | Discarded) -> SpanContext | None:
     )
 
 
+def _span_name(operation: str, destination: str) -> str:
+    """Backends group spans by their name, so it does not tell endpoints apart."""
+    return f"{operation} {'endpoint' if is_endpoint(destination) else destination}"
+
+
 def _attributes(job: Job, destination: Destination) -> Attributes:
     address, port, scheme = _server(destination.url)
     return {
@@ -202,6 +209,7 @@ def _attributes(job: Job, destination: Destination) -> Attributes:
         "url.scheme": scheme,
         "outbox.topic": job.topic,
         "outbox.attempt": job.attempts,
+        **({} if job.tenant is None else {"outbox.tenant": job.tenant}),
     }
 
 

@@ -54,6 +54,9 @@ class ReplicaState(Protocol):
     def destinations(self) -> Collection[str]: ...
 
     @property
+    def has_endpoints(self) -> bool: ...
+
+    @property
     def loops(self) -> Mapping[str, LoopState]: ...
 
     @property
@@ -82,7 +85,7 @@ class Health:
         found = self.starting()
         if self._replica.stopping:
             found.append("stopping: finishing the requests in flight")
-        if not self._replica.destinations:
+        if not (self._replica.destinations or self._replica.has_endpoints):
             found.append("no destination is configured: pass the file with --config or RELAY_CONFIG")
         schema = self._replica.sampler.schema
         if schema is not None and not schema.usable:

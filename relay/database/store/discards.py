@@ -60,7 +60,7 @@ class Discards:
             read[ordinal - 1].append(LaneJob(*columns))
         decided = await self._decide(destination, read)
         claimed = {each.job.id for each in looks}
-        ended = await self._discard([each for each in decided.values() if each.id not in claimed])
+        ended = await self.end([each for each in decided.values() if each.id not in claimed])
 
         def seen(job: Job, from_id: int, lane: Sequence[LaneJob]) -> Seen:
             later = [each.id for each in lane if each.id != job.id]
@@ -81,7 +81,7 @@ class Discards:
         Returns whether there may be more.
         """
         [found] = await self._database.transact(("check_expiry", {"width": width}))
-        await self._discard([Discard(r.job_id, r.destination, r.entity_key, "expired") for r in found if r.expired])
+        await self.end([Discard(r.job_id, r.destination, r.entity_key, "expired") for r in found if r.expired])
         return len(found) == width
 
     async def scan(self, destination: Destination, *, width: int) -> AsyncIterator[None]:
@@ -93,7 +93,7 @@ class Discards:
             [found] = await self._database.transact(("scan_lanes", lane_scan))
             jobs = [LaneJob(*columns) for *columns, _more in found]
             read = [list(lane) for _, lane in groupby(jobs, key=lambda job: job.entity_key)]
-            await self._discard(list((await self._decide(destination, read)).values()))
+            await self.end(list((await self._decide(destination, read)).values()))
             position = next(({"from_entity_key": row.entity_key, "from_id": row.id} for row in found if row.more), {})
             yield
 
@@ -101,7 +101,7 @@ class Discards:
             position = {"after_priority": -1, "after_retry": False, "after_run_at": "-infinity", "after_id": 0}
         while position:
             [found] = await self._database.transact(("scan_unordered", {**scan, **position}))
-            await self._discard([Discard(id_, destination.name, None, "expired") for row in found for id_ in row.ids])
+            await self.end([Discard(id_, destination.name, None, "expired") for row in found for id_ in row.ids])
             position = {name: getattr(row, name) for row in found if row.more for name in position}
             yield
 
@@ -124,7 +124,7 @@ class Discards:
             evaluated |= unknown
             rejected |= {job_id for job_id, passes in found.items() if passes is False}
 
-    async def _discard(self, discards: Sequence[Discard]) -> set[int]:
+    async def end(self, discards: Sequence[Discard]) -> set[int]:
         """Discards waiting jobs and advances their lanes. Returns their ids; locked jobs are left for a later call."""
         by_lane: defaultdict[tuple[str, str | None], list[Discard]] = defaultdict(list)
         for each in discards:

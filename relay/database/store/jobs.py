@@ -16,6 +16,8 @@ from relay.database.store.bisect import bisect
 from relay.model.claim import Claimed, Deleted, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token
 from relay.model.destination import Destination
+from relay.model.endpoint import EndpointPolicy
+from relay.rules import endpoint_attempt
 
 _CLAIM_TRIES = 4
 
@@ -25,11 +27,21 @@ class Store:
 
     `locked_by` is the name of this replica, which no other process may ever use. The column `locked_by` has that name,
     a space, and the serial number of the statement that took the lease. So no two leases are equal, even if a crash of
-    the database loses one. Without `keep_done` a settle deletes delivered jobs.
+    the database loses one. Without `keep_done` a settle deletes delivered jobs. With `endpoints` it also
+    writes what attempts say about endpoints.
     """
 
-    def __init__(self, database: Database, *, locked_by: str, lease_s: float, keep_done: bool = True) -> None:
+    def __init__(
+        self,
+        database: Database,
+        *,
+        locked_by: str,
+        lease_s: float,
+        keep_done: bool = True,
+        endpoints: EndpointPolicy | None = None,
+    ) -> None:
         self._database = database
+        self._endpoints = endpoints
         #: Whether delivered jobs stay in the table.
         self.keep_done = keep_done
         self._replica = locked_by
@@ -132,11 +144,20 @@ class Store:
         # Before the pauses, whose events are required too.
         events = [("dead_events", {"ids": dead, "required": patient})] if dead or gone else []
         # Other replicas may be able to send released jobs sooner.
-        released = {s.job.destination for s in batch if not (s.charged or s.pauses)}
+        released = {s.job.destination for s in batch if not (s.charged or s.pauses or s.health)}
         wakes = [("wake", {"destinations": sorted(released)})] if released else []
+        # Before the lanes advance, so that a job which starts there gets the endpoint's new version.
+        health = self._endpoint_outcomes(settlements)
         sent_s = time.monotonic()
-        ours, *found = await self._database.transact(("settle", outcomes), *advance, *events, *pauses, *wakes)
-        return rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s)
+        ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *wakes)
+        probe_in_s = found.pop(0)[0].probe_in_s if health else None
+        settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s)
+        return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)
+
+    def _endpoint_outcomes(self, settlements: Sequence[Settlement]) -> list[tuple[str, Parameters]]:
+        if self._endpoints is None or not (found := endpoint_attempt.outcomes(settlements)):
+            return []
+        return [("endpoint_outcomes", {**rows.endpoint_parameters(found, self._endpoints), "actor": self._replica})]
 
     async def renew(self, tokens: Sequence[Token]) -> tuple[set[int], set[int]]:
         """Extends leases. Returns the ids of those extended and of those lost.
@@ -183,14 +204,17 @@ class Store:
 
         return await bisect(sorted(expired), reclaim_some)
 
-    async def repair_stranded(self, after: lanes.Lane, *, limit: int) -> tuple[list[lanes.Lane], lanes.Lane]:
+    async def repair_stranded(
+        self, after: lanes.Lane, *, limit: int, endpoints: bool = False
+    ) -> tuple[list[lanes.Lane], lanes.Lane]:
         """Checks up to `limit` lanes after the lane `after`, and unblocks those that are stranded.
 
+        These are either those of configured destinations, or those of `endpoints`.
         Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
         """
         destination, entity_key = after
         parameters = {"after_destination": destination, "after_entity_key": entity_key, "limit": limit}
-        [found] = await self._database.transact(("stranded", parameters))
+        [found] = await self._database.transact(("stranded", {**parameters, "endpoints": endpoints}))
         repaired = await self.repair([(row.destination, row.entity_key) for row in found if row.stranded])
         return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
 

@@ -12,6 +12,9 @@ from relay.model.claim import Claimed, Cursor, FirstDue, Range, Scanned, Settled
 from relay.model.delivery import Failure, Job, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded
+from relay.model.endpoint import EndpointPolicy
+from relay.rules.endpoint_attempt import EndpointOutcome
+from relay.rules.flow_control import FAILURES_TO_OPEN
 
 
 class DeadJob(NamedTuple):
@@ -89,6 +92,8 @@ def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
         sent_s - row.waited_s,
         math.inf if row.expires_in_s is None else sent_s + row.expires_in_s,
         row.revived,
+        row.tenant,
+        row.endpoint_version,
     )
 
 
@@ -206,6 +211,25 @@ def policy_parameters(destinations: Sequence[Destination]) -> Parameters:
         "destinations": [d.name for d in destinations],
         "max_attempts": [d.retry.max_attempts for d in destinations],
         "blocks": [d.on_dead == "block" for d in destinations],
+    }
+
+
+def endpoint_parameters(outcomes: Sequence[EndpointOutcome], policy: EndpointPolicy) -> Parameters:
+    """Returns what endpoint_outcomes.sql writes, and the limits by which it decides."""
+    return {
+        "names": [each.name for each in outcomes],
+        "versions": [each.version for each in outcomes],
+        "delivered": [each.delivered for each in outcomes],
+        "answered": [each.answered for each in outcomes],
+        "gone": [each.gone for each in outcomes],
+        "failures": [each.failures for each in outcomes],
+        "errors": [each.error and each.error.replace("\0", "\ufffd") for each in outcomes],
+        "waits_s": [each.wait_s for each in outcomes],
+        "retries_s": [each.retry_s for each in outcomes],
+        "failures_to_probe": FAILURES_TO_OPEN,
+        "probe_cap_s": policy.probe_cap_s,
+        "failing_after_s": policy.template.failing_after_s,
+        "disable_after_s": policy.disable_after_s,
     }
 
 

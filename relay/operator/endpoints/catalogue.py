@@ -28,6 +28,16 @@ async def obstacle(database: Database, policy: EndpointPolicy, *, generation: in
     return None
 
 
+async def unserved(database: Database, *, configured: bool) -> str | None:
+    """Returns the remedy if the database and a replica's configuration disagree on whether there are endpoints."""
+    [[found]] = await database.transact(("endpoint_readiness", {}))
+    if configured and (found.enabled is None or not found.indexed):
+        return "run `relay migrate` and `relay sync` with the section endpoints"
+    if found.enabled and not configured:
+        return "the database has endpoints; outside of a rollout, add the section endpoints to this configuration"
+    return None
+
+
 async def refuse_obstacle(database: Database, policy: EndpointPolicy, *, generation: int) -> None:
     """Raises RelayError with the sentence of `obstacle`, if there is one."""
     if sentence := await obstacle(database, policy, generation=generation):

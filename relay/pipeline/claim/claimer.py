@@ -21,12 +21,15 @@ class Claimer:
     async def step(self) -> float:
         """Sends the claims that are due; returns the seconds until the next one."""
         for claim in self._policy.due_claims():
-            jobs = await self._send(claim)
-            idle = self._policy.flag_to_write(found=bool(jobs))
-            if idle is not None:
-                await self._store.set_idle(idle=idle)
-                self._policy.on_flag_written(idle=idle)
+            await self.write_flag(found=bool(await self._send(claim)))
         return self._policy.next_claim_in_s()
+
+    async def write_flag(self, *, found: bool) -> None:
+        """Raises or lowers the idle flag if the policy wants that, after a look that has or has not `found` jobs."""
+        idle = self._policy.flag_to_write(found=found)
+        if idle is not None:
+            await self._store.set_idle(idle=idle)
+            self._policy.on_flag_written(idle=idle)
 
     async def _send(self, claim: ShortClaim | LongClaim) -> Sequence[Job]:
         """The jobs are handed on before the policy ends their turn, since that gives back the slots kept for them."""

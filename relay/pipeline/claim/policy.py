@@ -38,8 +38,9 @@ class ClaimPolicy:
     pause doubles up to `poll_s`, or up to 50 ms while producers send no NOTIFY; then they stop. They start again when
     `wake` is called for the destination or the scout reports due jobs.
 
-    `hears` returns whether NOTIFYs reach this replica now, `wake_loop` wakes the loop "claim" or "scout", and `clock`
-    returns monotonic seconds.
+    Without `polls`, claims never repeat for jobs that may have arrived. That is for endpoints, which are too many.
+
+    `wake_loop` wakes the loop "claim" or "scout", and `clock` returns monotonic seconds.
     """
 
     def __init__(
@@ -48,18 +49,20 @@ class ClaimPolicy:
         replica: ReplicaSection,
         *,
         dispatcher: Capacities,
-        hears: Callable[[], bool],
+        flag: IdleFlag,
         wake_loop: Callable[[str], None],
         clock: Callable[[], float],
         rng: random.Random,
+        polls: bool = True,
     ) -> None:
+        self._repeats = polls
         self._destinations = destinations
         self._poll_s = replica.poll_s
         self._dispatcher = dispatcher
         self._wake_loop = wake_loop
         self._clock = clock
         self._rng = rng
-        self._flag = IdleFlag(notify=replica.notify, hears=hears)
+        self._flag = flag
         self._polls = Polls(self._flag, poll_s=replica.poll_s, idle_poll_s=replica.idle_poll_s, rng=rng)
         self._slowness = Slowness()
         self._schedules = {name: Schedule(replica.poll_s) for name in destinations}
@@ -87,6 +90,21 @@ class ClaimPolicy:
     def announced(self) -> bool:
         """Whether a NOTIFY tells this replica of every job that an INSERT makes due."""
         return self._flag.announces(self._clock())
+
+    @property
+    def unannounced(self) -> bool:
+        """Whether producers send no NOTIFY for now, because this replica is busy."""
+        return self._flag.lowered
+
+    @property
+    def due(self) -> int:
+        """How many destinations wait for their turn."""
+        now_s = self._clock()
+        return sum(each.next_claim_s <= now_s for each in self._active.values())
+
+    def rests(self, name: str) -> bool:
+        """Whether no due job of a destination is known."""
+        return name not in self._active and not self._schedules[name].parked
 
     def on_glanced(self, names: Sequence[str]) -> None:
         """Claims for the destinations that have new due jobs, unless they have no free capacity."""
@@ -303,7 +321,7 @@ class ClaimPolicy:
 
     def _pause(self, schedule: Schedule, now_s: float, *, found: bool, skipped: bool) -> None:
         """Ends a turn that left capacity free. No NOTIFY will announce a due row that the claim has `skipped`."""
-        if self._flag.announces(now_s) and not skipped:
+        if not skipped and (not self._repeats or self._flag.announces(now_s)):
             schedule.rest()
         else:
             longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s

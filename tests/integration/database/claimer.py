@@ -11,6 +11,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.claim.policy import ClaimPolicy
 
 
@@ -25,7 +26,7 @@ class SlotClaimer:
             ServedDestinations([Destination(name, "http://127.0.0.1/")]),
             ReplicaSection(poll_s=600.0, notify=False),
             dispatcher=self,
-            hears=lambda: False,
+            flag=IdleFlag(notify=False, hears=lambda: False),
             wake_loop=lambda _name: None,
             clock=time.monotonic,
             rng=random.Random(1),

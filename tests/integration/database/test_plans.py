@@ -185,7 +185,9 @@ CASES = {
     "lost_leases": Case("lost_leases", leases, extra=256),
     "expired_leases": given("expired_leases", {"destinations": list(DESTINATIONS), "limit": 200}),
     "reclaim": Case("reclaim", expired, WRITES),
-    "stranded": given("stranded", {"after_destination": "flight", "after_entity_key": "", "limit": 64}),
+    "stranded": given(
+        "stranded", {"after_destination": "flight", "after_entity_key": "", "limit": 64, "endpoints": False}
+    ),
     "blocking_dead": given("blocking_dead", {"destinations": ["dead"], "limit": 10}),
     "blocking_dead, none": given("blocking_dead", {"destinations": ["skipped"], "limit": 10}),
     "unblock_lanes": Case("unblock_lanes", dead_letters, WRITES),

@@ -9,6 +9,7 @@ from relay.config.sections import ReplicaSection
 from relay.model.claim import Capacity, Limit
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.claim.policy import ClaimPolicy
 
 MIB = 1 << 20
@@ -42,7 +43,7 @@ class Surroundings:
             self.served,
             ReplicaSection(poll_s=self.poll_s, idle_poll_s=5.0, notify=self.notify),
             dispatcher=self,
-            hears=lambda: self.hears,
+            flag=IdleFlag(notify=self.notify, hears=lambda: self.hears),
             wake_loop=lambda name: self.woken.update([name]),
             clock=lambda: self.now_s,
             rng=random.Random(1),

@@ -203,7 +203,10 @@ started AS (
               CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
               CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
               date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,
-              date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived
+              date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived,
+              j.tenant,
+              CASE WHEN starts_with(j.destination, 'ep.')
+                   THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version
 ),
 durable AS MATERIALIZED (
     -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.
@@ -228,7 +231,7 @@ SELECT s.*, NULL::smallint AS priority, NULL::integer AS scanned, NULL::timestam
   FROM started s
  UNION ALL
 SELECT NULL, r.destination, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
-       r.priority, seen.scanned, seen.last_run_at, seen.last_id, r.retries, (SELECT d.setting FROM durable d)
+       NULL, NULL, r.priority, seen.scanned, seen.last_run_at, seen.last_id, r.retries, (SELECT d.setting FROM durable d)
   FROM range r
   JOIN (SELECT d.ordinal, count(*)::integer AS scanned, max(d.run_at) AS last_run_at,
                (array_agg(d.id ORDER BY d.run_at DESC, d.id DESC))[1] AS last_id

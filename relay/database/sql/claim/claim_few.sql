@@ -76,7 +76,10 @@ started AS (
               CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
               CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
               date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,
-              date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived
+              date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived,
+              j.tenant,
+              CASE WHEN starts_with(j.destination, 'ep.')
+                   THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version
 )
 SELECT s.*, n.due, CASE WHEN s.entity_key IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
   FROM (SELECT count(*)::integer AS due FROM due) n

@@ -1,6 +1,6 @@
 -- The first due row of each range that has one, and a last row that only has the seconds until the next job becomes due.
 -- A range is a destination that is not paused, a priority, and first attempts or retries. The cost is one index step for
--- each range with pending rows, however many other destinations exist.
+-- each range with pending rows, however many other destinations exist. One step skips all endpoints.
 --
 -- A range whose first row is due may have later ones, which only the next query finds. The due rows of the
 -- destinations in `known` are left out: thousands of rows would stop the replica's event loop for tens of milliseconds.
@@ -22,7 +22,10 @@ WITH RECURSIVE front AS (
            SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at, j.id
              FROM outbox.job j
             WHERE j.status = 'pending'
-              AND (j.destination, j.priority, (j.attempts > 0)) > (f.destination, f.priority, f.retries)
+              AND (j.destination, j.priority, (j.attempts > 0))
+                  > (CASE WHEN starts_with(f.destination, 'ep.') THEN outbox.after_endpoints(f.destination)
+                          ELSE f.destination END,
+                     CASE WHEN starts_with(f.destination, 'ep.') THEN -1 ELSE f.priority END::smallint, f.retries)
             ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
             LIMIT 1
            ) n
@@ -30,7 +33,8 @@ WITH RECURSIVE front AS (
 first AS MATERIALIZED (
     SELECT f.*
       FROM front f
-     WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = f.destination AND d.paused_at IS NOT NULL)
+     WHERE NOT starts_with(f.destination, 'ep.')
+       AND NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = f.destination AND d.paused_at IS NOT NULL)
 )
 SELECT f.destination, f.priority, f.retries, f.run_at, f.id, NULL::float8 AS next_due_s
   FROM first f

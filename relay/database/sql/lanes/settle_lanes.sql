@@ -63,4 +63,7 @@ RETURNING j.id, j.destination, j.topic, j.entity_key, j.idempotency_key,
           CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate, j.redrive,
           date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,
           date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived,
+          j.tenant,
+          CASE WHEN starts_with(j.destination, 'ep.')
+               THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
           j.status = 'running' AS started

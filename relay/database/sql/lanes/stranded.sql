@@ -4,6 +4,8 @@
 -- million jobs costs one step. Returns the stranded lanes, and the last lane of a full walk (`more`), after which the
 -- next walk starts.
 --
+-- One step skips all endpoints, unless the walk is for `endpoints`. Then it ends behind them; see outbox.after_endpoints.
+--
 -- locks   none; the caller unblocks the lanes with settle_lanes.sql.
 -- index   job_lane, then job_running.
 -- order   destination, entity_key.
@@ -21,11 +23,14 @@ WITH RECURSIVE walk AS (
            SELECT j.destination, j.entity_key, j.status
              FROM outbox.job j
             WHERE j.holds_lane AND j.entity_key IS NOT NULL
-              AND (j.destination, j.entity_key) > (w.destination, w.entity_key)
+              AND (j.destination, j.entity_key)
+                  > (CASE WHEN starts_with(w.destination, 'ep.') AND NOT %(endpoints)s::boolean
+                          THEN outbox.after_endpoints(w.destination) ELSE w.destination END,
+                     CASE WHEN starts_with(w.destination, 'ep.') AND NOT %(endpoints)s::boolean THEN '' ELSE w.entity_key END)
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) n
-     WHERE w.step < %(limit)s
+     WHERE w.step < %(limit)s AND (w.destination < 'eq' OR NOT %(endpoints)s::boolean)
 )
 SELECT w.destination, w.entity_key, s.stranded, w.step = %(limit)s AS more
   FROM walk w

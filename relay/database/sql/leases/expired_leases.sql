@@ -1,5 +1,5 @@
 -- Claims with an expired lease whose row is not locked, at most `limit` of each destination. If no job is running at all,
--- one row of nulls.
+-- one row of nulls. The destination `ep.` stands for all endpoints.
 --
 -- The sweep must see such a claim twice before it reclaims the job; see reclaim.sql.
 --
@@ -22,7 +22,7 @@ SELECT j.id, j.claims, j.locked_by
         LIMIT %(limit)s
           FOR UPDATE SKIP LOCKED
        ) j
- WHERE r.destination = ANY (%(destinations)s::text[])
+ WHERE CASE WHEN starts_with(r.destination, 'ep.') THEN 'ep.' ELSE r.destination END = ANY (%(destinations)s::text[])
  UNION ALL
 SELECT NULL, NULL, NULL
  WHERE NOT EXISTS (SELECT FROM running)

@@ -4,6 +4,8 @@
 -- lease does not mean that the job was sent: the reply to the claim itself may have been lost. So when the lease of the
 -- budget's last attempt expires, the job gets one more attempt. When that lease expires too, the job is dead.
 --
+-- The policy `ep.` applies to all endpoints, whether a replica has cached them or not. Each has its own `on_dead`.
+--
 -- Followed by settle_lanes.sql in the same transaction, like every statement that changes a holder.
 --
 -- fence   (claims, locked_by), as in settle.sql. The job may have been settled and claimed again since its lease was
@@ -21,7 +23,10 @@ expired AS MATERIALIZED (
     SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by,
            j.attempts > coalesce(j.max_attempts, p.max_attempts) AS spent,
            -- As in relay/rules/decide.py.
-           p.blocks AND j.entity_key IS NOT NULL AND NOT j.redrive AS blocks
+           CASE WHEN p.destination = 'ep.'
+                THEN EXISTS (SELECT FROM outbox.endpoint o WHERE o.name = j.destination AND o.on_dead = 'block')
+                ELSE p.blocks END
+           AND j.entity_key IS NOT NULL AND NOT j.redrive AS blocks
       FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS s (id, claims, locked_by)
      CROSS JOIN LATERAL (
            SELECT k.id, k.locked_by, k.attempts, k.max_attempts, k.destination, k.entity_key, k.redrive
@@ -29,7 +34,7 @@ expired AS MATERIALIZED (
             WHERE k.id = s.id AND k.claims = s.claims AND k.locked_by = s.locked_by AND k.locked_until < now()
               FOR UPDATE SKIP LOCKED
            ) j
-      JOIN policy p ON p.destination = j.destination
+      JOIN policy p ON p.destination = CASE WHEN starts_with(j.destination, 'ep.') THEN 'ep.' ELSE j.destination END
 ),
 reclaimed AS (
     UPDATE outbox.job j

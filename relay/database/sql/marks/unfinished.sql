@@ -1,6 +1,6 @@
 -- The unfinished jobs among `ids` and after the id `after`: the `limit` lowest. Dead jobs that block their lane count as
--- unfinished, and unrouted jobs do not. The cost depends on these two sets alone, and not on the dead entries of
--- job_due, job_running and job_lane. `ids` has at most `limit` elements.
+-- unfinished. Unrouted jobs do not, nor do those of endpoints, whose backlogs would fill the list. The cost depends on
+-- these two sets alone, and not on the dead entries of job_due, job_running and job_lane. `ids` has at most `limit` elements.
 --
 -- locks   none.
 -- index   job_pkey. Without IS TRUE a planner may choose one of the other indexes.
@@ -11,7 +11,7 @@ WITH known AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at
              FROM outbox.job o
-            WHERE o.id = i.id AND (o.holds_lane AND o.destination IS NOT NULL) IS TRUE
+            WHERE o.id = i.id AND (o.holds_lane AND NOT starts_with(o.destination, 'ep.')) IS TRUE
             LIMIT 1
            ) k
      WHERE i.id <= %(after)s::bigint
@@ -19,7 +19,7 @@ WITH known AS MATERIALIZED (
 newer AS MATERIALIZED (
     SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at
       FROM outbox.job o
-     WHERE o.id > %(after)s::bigint AND (o.holds_lane AND o.destination IS NOT NULL) IS TRUE
+     WHERE o.id > %(after)s::bigint AND (o.holds_lane AND NOT starts_with(o.destination, 'ep.')) IS TRUE
      ORDER BY o.id
      LIMIT greatest(0, %(limit)s::bigint - (SELECT count(*) FROM known))
 )

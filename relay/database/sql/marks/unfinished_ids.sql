@@ -6,13 +6,14 @@
 --         for the last statuses in another index, and without OFFSET 0 it may walk the primary key for the order.
 -- order   id.
 SELECT u.id
-  FROM (SELECT j.id FROM outbox.job j WHERE j.status = 'pending'
+  FROM (SELECT j.id FROM outbox.job j WHERE j.status = 'pending' AND NOT starts_with(j.destination, 'ep.')
          UNION ALL
-        SELECT j.id FROM outbox.job j WHERE j.status = 'running'
+        SELECT j.id FROM outbox.job j WHERE j.status = 'running' AND NOT starts_with(j.destination, 'ep.')
          UNION ALL
         SELECT j.id
           FROM outbox.job j
          WHERE j.holds_lane AND j.entity_key IS NOT NULL AND (j.status IN ('blocked', 'dead')) IS TRUE
+           AND NOT starts_with(j.destination, 'ep.')
         OFFSET 0) u
  ORDER BY u.id
  LIMIT %(limit)s

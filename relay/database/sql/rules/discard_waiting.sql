@@ -1,13 +1,14 @@
 -- Discards waiting jobs by a rule, and returns them. A job is left alone if it has been started, ended or revived since
 -- it was read, or if the job that supersedes it has ended. So are the jobs of a destination that is being backfilled:
--- the backfill relies on finding them as they were inserted.
+-- the backfill relies on finding them as they were inserted. The jobs of an endpoint end even if they are dead or revived,
+-- since nobody else would end them once it is deleted or abandoned.
 --
 -- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql. Its snapshot is
 -- therefore newer than the lock of each lane, and no successor can end before the commit.
 --
 -- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
 --         again.
--- index   job_pkey; backfill_pkey. Without IS TRUE a planner may choose an index of these statuses and read all of it.
+-- index   job_pkey; backfill_pkey. Without CASE a planner may choose an index of these statuses and read all of it.
 -- order   id, as given: jobs without an entity key have no holder that is locked already.
 WITH found AS MATERIALIZED (
     SELECT j.id, d.reason, d.superseded_by
@@ -16,7 +17,8 @@ WITH found AS MATERIALIZED (
            SELECT k.id
              FROM outbox.job k
             WHERE k.id = d.id
-              AND (k.status IN ('pending', 'blocked') AND k.revived IS NOT TRUE) IS TRUE
+              AND CASE WHEN starts_with(k.destination, 'ep.') THEN k.status IN ('pending', 'blocked', 'dead')
+                       ELSE k.status IN ('pending', 'blocked') AND k.revived IS NOT TRUE END
               AND k.destination <> ALL (ARRAY(SELECT b.destination FROM outbox.backfill b WHERE b.ended_at IS NULL))
               FOR UPDATE
            ) j

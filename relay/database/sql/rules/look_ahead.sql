@@ -9,16 +9,16 @@
 SELECT c.ordinal, j.id, j.entity_key, j.topic, j.status IN ('pending', 'blocked') OR j.id = c.id AS waits,
        j.run_at <= now() AND j.has_payload AS due, j.revived IS TRUE AS revived, false AS keeps_turn,
        coalesce(date_part('epoch', j.expires_at) - date_part('epoch', now()), 'infinity') AS expires_in_s,
-       date_part('epoch', now()) - date_part('epoch', j.since) AS age_s
+       date_part('epoch', now()) - date_part('epoch', j.since) AS age_s, j.tenant
   FROM unnest(%(ids)s::bigint[], %(entity_keys)s::text[], %(from_ids)s::bigint[])
        WITH ORDINALITY AS c (id, entity_key, from_id, ordinal)
  CROSS JOIN LATERAL (
-       (SELECT k.id, k.entity_key, k.topic, k.status, k.run_at, k.revived, k.expires_at,
+       (SELECT k.id, k.entity_key, k.topic, k.status, k.run_at, k.revived, k.expires_at, k.tenant,
                coalesce(k.scheduled_at, k.created_at) AS since, num_nonnulls(k.payload, k.body) > 0 AS has_payload
           FROM outbox.job k
          WHERE k.id = c.id AND (k.status = 'running') IS TRUE)
         UNION ALL
-       (SELECT k.id, k.entity_key, k.topic, k.status, k.run_at, k.revived, k.expires_at,
+       (SELECT k.id, k.entity_key, k.topic, k.status, k.run_at, k.revived, k.expires_at, k.tenant,
                coalesce(k.scheduled_at, k.created_at), num_nonnulls(k.payload, k.body) > 0
           FROM outbox.job k
          WHERE k.holds_lane AND k.entity_key IS NOT NULL AND k.destination = %(destination)s::text

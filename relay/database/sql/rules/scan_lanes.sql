@@ -9,7 +9,7 @@
 -- index   job_lane; destination_pkey.
 -- order   entity key, id.
 WITH scanned AS MATERIALIZED (
-    SELECT j.id, j.entity_key, j.topic, j.status, j.revived IS TRUE AS revived,
+    SELECT j.id, j.entity_key, j.topic, j.tenant, j.status, j.revived IS TRUE AS revived,
            j.run_at <= now() AND num_nonnulls(j.payload, j.body) > 0 AS due,
            coalesce(date_part('epoch', j.expires_at) - date_part('epoch', now()), 'infinity') AS expires_in_s,
            date_part('epoch', now()) - date_part('epoch', coalesce(j.scheduled_at, j.created_at)) AS age_s
@@ -40,7 +40,7 @@ judged AS (
            OVER (PARTITION BY p.entity_key) AS in_question
       FROM placed p
 )
-SELECT j.id, j.entity_key, j.topic, j.waits, j.due, j.revived, j.keeps_turn, j.expires_in_s, j.age_s, j.more
+SELECT j.id, j.entity_key, j.topic, j.waits, j.due, j.revived, j.keeps_turn, j.expires_in_s, j.age_s, j.tenant, j.more
   FROM judged j
  WHERE j.in_question OR j.more
  ORDER BY j.entity_key, j.id

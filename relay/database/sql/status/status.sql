@@ -1,7 +1,7 @@
 -- The state of each destination that is registered or has unfinished jobs, one row each.
 --
 -- Of the unregistered destinations only the first 100 by name are returned. Producers may have made up any number of
--- them, and each costs about 60 pages.
+-- them, and each costs about 60 pages. One step skips all endpoints.
 --
 -- Every count stops at `cap`, so that the cost does not grow with the table; a count of `cap` means "or more". Blocked
 -- jobs have no index of their own. They are counted among the first `cap` jobs with `holds_lane`, and `blocked_more`
@@ -20,7 +20,8 @@
 WITH RECURSIVE step AS (
     SELECT '' AS name
      UNION ALL
-    SELECT CASE WHEN gap.until IS NULL THEN least(
+    SELECT CASE WHEN starts_with(s.name, 'ep.') THEN outbox.after_endpoints(s.name)
+           WHEN gap.until IS NULL THEN least(
                 (SELECT j.destination FROM outbox.job j
                   WHERE j.status = 'pending' AND j.destination > s.name ORDER BY 1 LIMIT 1),
                 (SELECT j.destination FROM outbox.job j
@@ -62,6 +63,9 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
          UNION ALL
         (SELECT s.name FROM step s
           WHERE s.name <> '' AND s.name NOT IN (SELECT r.name FROM outbox.destination r)
+            AND NOT starts_with(s.name, 'ep.')
+            -- The step behind the endpoints is no destination, unless a producer has named it.
+            AND (s.name <> 'eq' OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination = 'eq'))
           LIMIT 100)) n
   LEFT JOIN outbox.destination d ON d.name = n.name
   LEFT JOIN finished f ON f.destination = n.name

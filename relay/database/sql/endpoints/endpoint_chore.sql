@@ -1,0 +1,11 @@
+-- The first endpoint with a chore after the name `after`; `on_dead` is null if it is deleted. `added` has the chores
+-- that this statement has seen, for endpoint_chore_done.sql.
+--
+-- locks   none. Two replicas may do the same chore, which is harmless.
+-- index   endpoint_chore_pkey; endpoint_pkey.
+SELECT c.name, (SELECT e.on_dead FROM outbox.endpoint e WHERE e.name = c.name) AS on_dead,
+       ARRAY(SELECT k.added_at FROM outbox.endpoint_chore k WHERE k.name = c.name) AS added
+  FROM outbox.endpoint_chore c
+ WHERE c.name > %(after)s::text
+ ORDER BY c.name
+ LIMIT 1

@@ -1,0 +1,59 @@
+-- Returns those of these endpoints to which jobs can be sent now, and at most `probes` others whose probe is due.
+--
+-- An endpoint that is probing goes to one replica: this statement moves its `probe_at` a lease ahead, and the probe's
+-- settle sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint costs nothing until one is.
+-- A name without a row belongs to a deleted endpoint, whose late jobs become a chore.
+--
+-- locks   the endpoints that are probing, SKIP LOCKED.
+-- index   endpoint_pkey; endpoint_probe; endpoint_chore_pkey; job_due.
+-- commit  does not wait for the disk, since a crash would only repeat a probe.
+WITH settings AS MATERIALIZED (
+    SELECT set_config('synchronous_commit', 'off', true)
+),
+named AS MATERIALIZED (
+    SELECT n.name FROM settings, unnest(%(names)s::text[]) AS n (name)
+     UNION
+   (SELECT e.name
+      FROM outbox.endpoint e
+     WHERE e.probe_at <= now() AND e.key_id = ANY (%(key_ids)s::text[])
+     ORDER BY e.probe_at
+     LIMIT %(probes)s)
+),
+found AS MATERIALIZED (
+    SELECT n.name, e.*
+      FROM named n
+      LEFT JOIN LATERAL (
+           SELECT k.tenant, k.version, k.on_dead, k.filter::text, k.key_id, k.sealed, k.failures, k.probing,
+                  k.state = 'active' AND k.unsealed IS NULL AND k.fault IS NULL AS ready,
+                  k.key_id = ANY (%(key_ids)s::text[]) AS readable
+             FROM outbox.endpoint k
+            WHERE k.name = n.name
+            LIMIT 1
+           ) e ON true
+),
+probe AS MATERIALIZED (
+    SELECT f.name, p.probe_at, (f.ready AND outbox.first_run_at(f.name) <= now()) IS TRUE AS due
+      FROM found f
+     CROSS JOIN LATERAL (
+           SELECT k.probe_at
+             FROM outbox.endpoint k
+            WHERE k.name = f.name AND k.version = f.version AND (k.probe_at > now()) IS NOT TRUE
+              FOR UPDATE SKIP LOCKED
+           ) p
+     WHERE f.probing AND f.readable
+),
+moved AS (
+    UPDATE outbox.endpoint e
+       SET probe_at = (SELECT now() + %(lease_s)s::float8 * interval '1 s' FROM probe p WHERE p.name = e.name AND p.due)
+     WHERE e.name = ANY (ARRAY(SELECT p.name FROM probe p WHERE p.due OR p.probe_at IS NOT NULL))
+),
+deleted AS (
+    INSERT INTO outbox.endpoint_chore (name)
+    SELECT f.name
+      FROM found f
+     WHERE f.tenant IS NULL AND (SELECT min(c.added_at) FROM outbox.endpoint_chore c WHERE c.name = f.name) IS NULL
+        ON CONFLICT DO NOTHING
+)
+SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.failures, f.probing
+  FROM found f
+ WHERE f.ready AND (NOT f.probing OR NOT f.readable OR f.name IN (SELECT p.name FROM probe p WHERE p.due))

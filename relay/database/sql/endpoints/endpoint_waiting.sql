@@ -1,0 +1,15 @@
+-- Jobs of a deleted endpoint that wait or are dead: at most `limit` of each kind.
+--
+-- locks   none; discard_waiting.sql checks again.
+-- index   job_lane, job_due and job_dead.
+SELECT l.id, l.entity_key
+  FROM (SELECT j.id, j.entity_key, j.status
+          FROM outbox.job j
+         WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination = %(name)s::text
+         ORDER BY j.destination, j.entity_key, j.id
+         LIMIT %(limit)s) l
+ WHERE l.status <> 'running'
+ UNION
+(SELECT j.id, j.entity_key FROM outbox.job j WHERE j.status = 'pending' AND j.destination = %(name)s::text LIMIT %(limit)s)
+ UNION
+(SELECT j.id, j.entity_key FROM outbox.job j WHERE j.status = 'dead' AND j.destination = %(name)s::text LIMIT %(limit)s)

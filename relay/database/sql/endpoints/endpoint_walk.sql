@@ -1,0 +1,43 @@
+-- One step of the slow walk, which finds the due jobs that the poll has missed: late commits, and old backlogs. It
+-- visits the next `limit` endpoints that have a pending job, after the name `after`, and stops early at the
+-- `wanted`-th that can be sent to. Returns these, each with whether a job is `overdue`, and the last one of a full step
+-- with `more`.
+--
+-- An endpoint that waits for a probe, is paused or is disabled costs two index steps, however long its backlog is. One
+-- that is deleted is returned, so that endpoint_load.sql has its jobs discarded.
+--
+-- locks   none.
+-- index   job_due, from one destination to the next; endpoint_pkey. outbox.after_endpoints explains the bound.
+-- order   name.
+WITH RECURSIVE walk AS (
+    SELECT 0 AS step, 0 AS found, %(after)s::text AS name, NULL::timestamptz AS run_at
+     UNION ALL
+    SELECT w.step + 1, w.found + (d.run_at IS NOT NULL)::integer, n.destination, d.run_at
+      FROM walk w
+     CROSS JOIN LATERAL (
+           SELECT j.destination, j.run_at
+             FROM outbox.job j
+            WHERE j.status = 'pending' AND j.destination > w.name AND j.destination < 'eq'
+            ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
+            LIMIT 1
+           ) n
+      LEFT JOIN LATERAL (
+           SELECT e.state <> 'active' OR e.fault IS NOT NULL OR e.probe_at IS NOT NULL AS waits
+             FROM outbox.endpoint e
+            WHERE e.name = n.destination
+            LIMIT 1
+           ) e ON true
+     CROSS JOIN LATERAL (
+           SELECT CASE WHEN NOT starts_with(n.destination, 'ep.') OR e.waits THEN NULL
+                       WHEN n.run_at <= now() OR e.waits IS NULL THEN n.run_at
+                       ELSE nullif(least(outbox.first_run_at(n.destination), now()), now())
+                  END AS run_at
+           OFFSET 0
+           ) d
+     WHERE w.step < %(limit)s AND w.found < %(wanted)s
+)
+SELECT w.name, w.run_at IS NOT NULL AS due, w.run_at < now() - interval '2 s' AS overdue,
+       w.step = %(limit)s OR w.found = %(wanted)s AS more
+  FROM walk w
+ WHERE w.run_at IS NOT NULL OR w.step = %(limit)s
+ ORDER BY w.step

@@ -1,0 +1,191 @@
+"""Finds the endpoints that have due jobs, at a cost that depends on neither the idle nor the broken ones.
+
+| source   | finds                                                              | when                                |
+|----------|--------------------------------------------------------------------|-------------------------------------|
+| a NOTIFY | an endpoint with a new job                                         | at once, while replicas are idle    |
+| the poll | jobs that have just become due, changed endpoints, and due probes  | every 25 ms without NOTIFY          |
+| the walk | all other due jobs: late commits, and backlogs that nobody has     | a step a second, faster if needed   |
+"""
+
+import time
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Protocol
+
+from relay.config.sections import ReplicaSection
+from relay.database.store.endpoints import FIRST, EndpointStore
+from relay.model.endpoint import NAME_LENGTH
+from relay.pipeline.endpoints.cache import EndpointCache
+from relay.rules.cooldown import Cooldown
+
+_SHORTEST_PAUSE_S = 0.025
+# The poll, and a walk in a hurry, pause so many times as long as their statement took.
+_PAUSE_FACTOR = 3
+# `run_at` is the start of the producer's transaction, which may commit later. So a poll looks back further than to the
+# last one, and now and then much further.
+_OVERLAP_S, _LONG_OVERLAP_S, _LONG_EVERY_S = 0.1, 2.0, 0.5
+_POLLED_JOBS = 1_000
+_WALKED = 1_000
+# No endpoint is loaded while so many wait for their claim, and no probe taken while so many wait for its end.
+_AT_ONCE = 200
+_MOST_PROBES = 200
+_NO_ROOM_S = 0.005
+# The walk finds those that do not fit.
+_MOST_WANTED = 2_000
+
+
+class Claims(Protocol):
+    """The part of the claim stage that the scout uses; see `relay.pipeline.claim.policy`."""
+
+    @property
+    def announced(self) -> bool: ...
+
+    @property
+    def unannounced(self) -> bool: ...
+
+    @property
+    def due(self) -> int: ...
+
+    def wake(self, name: str) -> None: ...
+
+
+class EndpointScout:
+    """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
+
+    `seal` encrypts endpoints that were written in SQL, `write_flag` gets whether a poll has found jobs, and `on_chores`
+    is called when a replica has to look after the jobs of an endpoint.
+    """
+
+    def __init__(
+        self,
+        store: EndpointStore,
+        cache: EndpointCache,
+        claims: Claims,
+        replica: ReplicaSection,
+        *,
+        seal: Callable[[Sequence[str]], Awaitable[int]],
+        write_flag: Callable[[bool], Awaitable[None]],
+        on_chores: Callable[[], None],
+    ) -> None:
+        self._store = store
+        self._cache = cache
+        self._claims = claims
+        self._poll_s = replica.poll_s
+        self._idle_poll_s = max(replica.poll_s, replica.idle_poll_s)
+        self._seal = seal
+        self._write_flag = write_flag
+        self._on_chores = on_chores
+        # The endpoints to load, the latest last. The value says whether the walk has found an overdue job.
+        self._wanted: dict[str, bool] = {}
+        self._polled_s = self._long_polled_s = time.monotonic()
+        self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
+        self._walked_to = FIRST
+        # The walk hurries until it has come to its end so many times.
+        self._hurried_ends = 1
+        self._cooldown = Cooldown()
+
+    def want(self, name: str) -> bool:
+        """Claims for an endpoint that may have due jobs. Returns True if the next step has to load it first."""
+        if name in self._cache:
+            self._claims.wake(name)
+            return False
+        # Any session can send a NOTIFY with any payload.
+        if len(name) == NAME_LENGTH:
+            self._wanted[name] = self._wanted.pop(name, False)
+        if len(self._wanted) > _MOST_WANTED:
+            self._wanted = dict(list(self._wanted.items())[_MOST_WANTED // 2 :])
+            self.hurry()
+        return True
+
+    def poll_in(self, wait_s: float) -> bool:
+        """Polls after `wait_s` seconds at the latest. Returns whether that is sooner than planned."""
+        planned_s, self._next_poll_s = self._next_poll_s, min(self._next_poll_s, time.monotonic() + wait_s)
+        return self._next_poll_s < planned_s
+
+    def hurry(self) -> None:
+        """Walks through all endpoints without the usual pauses, since due jobs have been missed."""
+        if not self._hurried_ends:
+            self._next_walk_s = 0.0
+        self._hurried_ends = 2
+
+    async def step(self) -> float:
+        """Polls, walks and loads, as far as each is due; returns the seconds until the next step."""
+        if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
+            await self._poll()
+        if time.monotonic() >= self._next_walk_s and len(self._wanted) < _AT_ONCE:
+            await self._walk()
+        room = _AT_ONCE - self._claims.due
+        # Waiting for more room gives larger batches.
+        if self._wanted and room >= min(len(self._wanted), _AT_ONCE // 2):
+            await self._load(list(self._wanted)[-room:])
+        self._cache.trim()
+        if self._wanted:
+            return _NO_ROOM_S
+        return max(0.0, min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s) - time.monotonic())
+
+    async def _poll(self) -> None:
+        began_s = time.monotonic()
+        is_long = began_s - self._long_polled_s >= _LONG_EVERY_S
+        since_s = self._long_polled_s - _LONG_OVERLAP_S if is_long else self._polled_s - _OVERLAP_S
+        # `poll_in` may be called during the statements, and then counts. If one fails, the next poll is due anyway.
+        self._next_poll_s = began_s + self._idle_poll_s
+        polled = await self._store.poll(lookback_s=began_s - since_s, limit=_POLLED_JOBS)
+        took_s = time.monotonic() - began_s
+        self._polled_s, self._long_polled_s = began_s, began_s if is_long else self._long_polled_s
+        self._earliest_poll_s = time.monotonic() + max(_SHORTEST_PAUSE_S, _PAUSE_FACTOR * took_s)
+        self._want_all(polled.names)
+        if polled.more:
+            self.hurry()
+        if polled.chores:
+            self._on_chores()
+        more = polled.changed and await self._take_changed()
+        probe_in_s = polled.probe_in_s if polled.probe_in_s > 0 else await self._take_probes()
+        await self._write_flag(bool(polled.names))
+        self.poll_in(0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s))
+
+    def _next_pause_s(self, *, found: bool) -> float:
+        """The pause doubles while polls find nothing, unless producers send no NOTIFY."""
+        if self._claims.announced:
+            return self._idle_poll_s
+        doubled_s = 0.0 if found or self._claims.unannounced else 2 * self._pause_s
+        self._pause_s = min(self._poll_s, max(_SHORTEST_PAUSE_S, doubled_s))
+        return self._pause_s
+
+    async def _take_changed(self) -> bool:
+        """Seals and loads endpoints that were added or changed; returns whether the next poll may find more."""
+        changed = await self._store.changed(limit=_AT_ONCE)
+        self._want_all(changed.due)
+        sealed = await self._seal(changed.unsealed) if changed.unsealed else 0
+        return sealed > 0 or changed.endpoints == _AT_ONCE
+
+    async def _take_probes(self) -> float:
+        """Loads endpoints whose probe is due; returns the seconds until it should be called again."""
+        room = _MOST_PROBES - self._cache.probes
+        return 0.0 if room > 0 and await self._load([], probes=room) else self._poll_s
+
+    async def _walk(self) -> None:
+        began_s = time.monotonic()
+        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=_AT_ONCE)
+        took_s = time.monotonic() - began_s
+        overdue = set(walked.overdue)
+        # They go in front, so that the endpoints of new jobs are loaded first.
+        self._wanted = {name: name in overdue for name in walked.due if name not in self._cache} | self._wanted
+        self._want_all(name for name in overdue if name in self._cache)
+        self._walked_to = walked.after
+        if walked.after == FIRST:
+            self._hurried_ends = max(0, self._hurried_ends - 1)
+        usual_s = max(self._idle_poll_s if self._claims.announced else self._poll_s, self._cooldown.after(took_s))
+        self._next_walk_s = time.monotonic() + (_PAUSE_FACTOR * took_s if self._hurried_ends else usual_s)
+
+    async def _load(self, names: Sequence[str], *, probes: int = 0) -> int:
+        # Taken first, since a NOTIFY during the statement asks for a newer look. If it fails, the walk finds them.
+        overdue = {name for name in names if self._wanted.pop(name)}
+        loaded = self._cache.add(await self._store.load(names, probes=probes))
+        for name in loaded:
+            self._claims.wake(name)
+        if not overdue.isdisjoint(loaded):
+            self.hurry()
+        return len(loaded)
+
+    def _want_all(self, names: Iterable[str]) -> None:
+        for name in names:
+            self.want(name)

@@ -1,0 +1,82 @@
+"""What differs when an attempt goes to an endpoint, whose owner is not watching and must learn nothing of the network.
+
+| the attempt                                 | the job                          | the endpoint                        |
+|---------------------------------------------|----------------------------------|-------------------------------------|
+| delivers                                    | is done                          | is healthy                          |
+| gets a 4xx about this job, such as 400, 422 | is charged the attempt           | answers, but has had no delivery    |
+| gets 410                                    | waits, and is not charged        | is disabled                         |
+| fails in any other way                      | is charged, unless it is a probe | has failed once more                |
+
+endpoint_outcomes.sql counts the failures in the endpoint's row, so they outlast the cache of a replica.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import NamedTuple
+
+from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Health, Result, Settlement
+from relay.model.destination import Destination
+
+# An abandoned or misconfigured endpoint answers every job with one of these.
+_UNUSABLE = frozenset({*range(300, 400), 401, 403, 404, 405})
+
+
+class EndpointOutcome(NamedTuple):
+    """What the attempts of one settle say about an endpoint.
+
+    `failures` came after the last answer, and `error` is that of the last attempt; None if it delivered. The endpoint
+    has asked for a pause of `wait_s`, if any, and the job of the last attempt is due again in `retry_s`.
+    """
+
+    name: str
+    version: int
+    delivered: bool = False
+    answered: bool = False
+    gone: bool = False
+    failures: int = 0
+    error: str | None = None
+    wait_s: float | None = None
+    retry_s: float = 0.0
+
+
+def concealed(result: Result) -> Result:
+    """Returns the result without the address to which a refused name has resolved."""
+    if isinstance(result, Fault) and result.error_class is ErrorClass.EGRESS:
+        return Fault(ErrorClass.EGRESS, "the host is at an address to which webhooks may not be sent")
+    return result
+
+
+def judged(attempt: AttemptResult, result: Result, destination: Destination) -> AttemptResult:
+    """Returns the attempt as the table above changes it. That of a configured destination stays as it is."""
+    settlement, tenancy, signal = attempt.settlement, destination.tenancy, attempt.signal
+    if tenancy is None or signal == "neutral":
+        return attempt
+    if isinstance(result, Answer) and result.status in _UNUSABLE:
+        signal = "failure"
+    asked_s = None if settlement.pauses else attempt.retry_after_s
+    wait_s = min(asked_s, destination.retry.retry_after_cap_s) if asked_s else None
+    health = Health(tenancy.version, answered=signal == "success", gone=settlement.pauses, wait_s=wait_s)
+    if tenancy.probing and not health.answered:
+        settlement = replace(settlement, status="pending", delay_s=0.0, charged=False, holds_lane=False)
+    return AttemptResult(replace(settlement, pauses=False, health=health), signal, attempt.retry_after_s)
+
+
+def outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
+    """Adds up the attempts of each version of an endpoint, in the order in which they ended."""
+    found: dict[tuple[str, int], EndpointOutcome] = {}
+    for each in settlements:
+        if (health := each.health) is None:
+            continue
+        key = each.job.destination, health.version
+        before = found.get(key) or EndpointOutcome(*key)
+        found[key] = EndpointOutcome(
+            *key,
+            delivered=before.delivered or each.status == "done",
+            answered=before.answered or health.answered,
+            gone=before.gone or health.gone,
+            failures=0 if health.answered else before.failures + 1,
+            error=each.failure.detail if each.failure else None,
+            wait_s=max(before.wait_s or 0.0, health.wait_s or 0.0) or None,
+            retry_s=each.delay_s,
+        )
+    return list(found.values())

@@ -1,0 +1,236 @@
+"""A replica delivers the jobs of tenants to their endpoints, and follows every change of an endpoint."""
+
+import asyncio
+import hashlib
+import hmac
+import signal
+
+import pytest
+from aiohttp import web
+from standardwebhooks import Webhook
+
+from tests.support.endpoints import enable
+from tests.support.receiver import accept
+from tests.support.table import rows, until, value
+from tests.system.endpoints.tenants import SECRET, add, ends, insert, numbers, set_state
+
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+WITH_EVERYTHING = """
+INSERT INTO outbox.job (tenant, topic, payload, headers, traceparent)
+VALUES ('Zoë & Co', 'order.paid', '{}', '{"X-Internal": "1"}', %s)
+"""
+
+
+@pytest.mark.parametrize("notify", [True, False])
+async def test_each_endpoint_gets_the_jobs_of_its_tenant_in_order_and_signed(
+    installation, connection, receiver, notify
+):
+    await enable(installation, replica={"notify": notify})
+    await installation.start_two()
+    tenants = [f"tenant-{number}" for number in range(30)]
+    async with connection.transaction():
+        for tenant in tenants:
+            await add(connection, tenant, receiver.url(f"/{tenant}"))
+        for number in range(300):
+            await insert(connection, tenants[number % 30], number, "order-1")
+
+    arrivals = await receiver.wait_for(300)
+
+    for place, tenant in enumerate(tenants):
+        assert numbers(each for each in arrivals if each.path == f"/{tenant}") == list(range(place, 300, 30))
+    assert all(Webhook(SECRET).verify(each.body, dict(each.headers)) for each in arrivals)
+
+
+async def test_an_endpoint_learns_nothing_that_a_configured_destination_gets_about_the_operator(
+    installation, connection, receiver
+):
+    await enable(installation, destinations={"audit": {"url": receiver.url("/audit"), "topics": ["*"]}})
+    await add(connection, "Zoë & Co", receiver.url("/customer"))
+    await connection.execute(WITH_EVERYTHING, [TRACEPARENT])
+    await installation.start()
+
+    got = {each.path: each.headers for each in await receiver.wait_for(2)}
+
+    assert set(got["/audit"]) - set(got["/customer"]) == {"traceparent", "Relay-Sequence", "Relay-Tenant", "X-Internal"}
+    assert got["/audit"]["Relay-Tenant"] == "Zo%C3%AB%20&%20Co"
+
+
+async def test_the_operator_can_reveal_more_and_add_a_signature(installation, connection, receiver):
+    section = {"reveal": ["trace_context", "headers", "sequence"], "signatures": [{"header": "X-Signature"}]}
+    await enable(installation, section)
+    await add(connection, "Zoë & Co", receiver.url())
+    await connection.execute(WITH_EVERYTHING, [TRACEPARENT])
+    await installation.start()
+
+    [arrival] = await receiver.wait_for(1)
+
+    assert {"traceparent", "Relay-Sequence", "X-Internal"} <= set(arrival.headers)
+    assert arrival.headers["X-Signature"] == hmac.new(SECRET.encode(), b"{}", hashlib.sha256).hexdigest()
+
+
+async def test_a_change_applies_to_the_next_job_without_a_notify(installation, connection, receiver):
+    await enable(installation, replica={"notify": False})
+    await installation.start()
+    name = await add(connection, "acme", receiver.url("/0"))
+    for number in range(1, 6):
+        await ends(connection, await insert(connection, "acme", number), "done")
+        await connection.execute("SELECT outbox.change_endpoint('acme', %s, %s)", [name, receiver.url(f"/{number}")])
+
+    assert [each.path for each in receiver.arrivals] == ["/0", "/1", "/2", "/3", "/4"]
+    assert await value(connection, "SELECT max(attempts) FROM outbox.job") == 1
+
+
+async def test_a_pause_stops_a_chain_and_resuming_continues_it(installation, connection, receiver):
+    await enable(installation)
+    name = await add(connection, "acme", receiver.url())
+    jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
+    paused = asyncio.Event()
+
+    async def answer(arrival):
+        await paused.wait()
+        return await accept(arrival)
+
+    receiver.answer = answer
+    await installation.start()
+    await receiver.wait_arrived(1)
+    await set_state(connection, "acme", name, "paused")
+    paused.set()
+    await ends(connection, jobs[0], "done")
+    await ends(connection, jobs[1], "pending")
+    assert numbers(receiver.arrivals) == [0]
+
+    await set_state(connection, "acme", name, "active")
+
+    assert numbers(await receiver.wait_for(3)) == [0, 1, 2]
+
+
+async def test_a_job_that_breaks_isolation_is_discarded_unsent(installation, connection, receiver):
+    await enable(installation)
+    await add(connection, "acme", receiver.url())
+    foreign, internal, valid = [await insert(connection, "acme", number, "order-1") for number in range(3)]
+    await connection.execute("UPDATE outbox.job SET tenant = 'globex' WHERE id = %s", [foreign])
+    await connection.execute("UPDATE outbox.job SET topic = 'internal.audit' WHERE id = %s", [internal])
+    await installation.start()
+
+    await ends(connection, valid, "done")
+
+    assert numbers(receiver.arrivals) == [2]
+    assert await rows(connection, "SELECT discard_reason FROM outbox.job WHERE id < %s", valid) == [("forbidden",)] * 2
+
+
+async def test_credentials_that_are_copied_to_another_endpoint_are_not_used(installation, connection, receiver):
+    await enable(installation)
+    replica = await installation.start()
+    await add(connection, "acme", receiver.url("/acme"))
+    await add(connection, "globex", receiver.url("/globex"))
+    await until(connection, "SELECT bool_and(unsealed IS NULL AND NOT changed) FROM outbox.endpoint")
+    await connection.execute(
+        "UPDATE outbox.endpoint SET sealed = (SELECT sealed FROM outbox.endpoint WHERE tenant = 'globex')"
+    )
+
+    job = await insert(connection, "acme")
+
+    assert "changed outside of the relay" in (await replica.event("endpoint_unusable"))["why"]
+    assert await rows(connection, "SELECT status, attempts FROM outbox.job WHERE id = %s", job) == [("pending", 0)]
+
+
+async def test_an_invalid_filter_holds_the_jobs_until_it_is_corrected(installation, connection, receiver):
+    await enable(installation)
+    await installation.start()
+    name = await value(connection, """SELECT outbox.add_endpoint('acme', %s, filter => '{"n": 1}')""", receiver.url())
+    small, large = await insert(connection, "acme", 1), await insert(connection, "acme", 200)
+    await until(connection, "SELECT fault LIKE 'filter: %%' FROM outbox.endpoint WHERE name = %s", name)
+
+    await connection.execute(
+        """SELECT outbox.change_endpoint('acme', %s, filter => '{"path": "$.n", "gte": 100}')""", [name]
+    )
+
+    await ends(connection, small, "discarded", "filtered")
+    await ends(connection, large, "done")
+    assert numbers(receiver.arrivals) == [200]
+
+
+async def test_another_origin_does_not_get_the_headers_of_the_former_one(installation, connection, receiver):
+    await enable(installation)
+    await installation.start()
+    query = """SELECT outbox.add_endpoint('acme', %s, headers => '{"X-Key": "for the first host"}')"""
+    name = await value(connection, query, receiver.url())
+    for url in (receiver.url("/other-path"), receiver.url().replace("127.0.0.1", "localhost")):
+        await connection.execute("SELECT outbox.change_endpoint('acme', %s, %s)", [name, url])
+        await ends(connection, await insert(connection, "acme"), "done")
+
+    assert ["X-Key" in each.headers for each in receiver.arrivals] == [True, False]
+
+
+async def test_a_late_commit_without_a_notify_is_found(installation, connection, receiver):
+    await enable(installation, replica={"notify": False})
+    await installation.start()
+    name = await add(connection, "acme", receiver.url())
+    await until(connection, "SELECT unsealed IS NULL AND NOT changed FROM outbox.endpoint")
+
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, destination, topic, payload, created_at, run_at) "
+        "VALUES ('acme', %s, 'order.paid', '{\"n\": 7}', now() - interval '1 h', now() - interval '1 h')",
+        [name],
+    )
+
+    assert numbers(await receiver.wait_for(1)) == [7]
+
+
+async def test_a_tenant_that_hangs_stays_within_its_limit_and_delays_no_other(installation, connection, receiver):
+    await enable(installation, {"max_in_flight_per_tenant": 6}, replica={"connection_budget": 32})
+    never = asyncio.Event()
+
+    async def answer(arrival):
+        if arrival.path == "/hangs":
+            await never.wait()
+        return web.Response(status=204)
+
+    receiver.answer = answer
+    for _ in range(20):
+        await add(connection, "acme", receiver.url("/hangs"))
+    await add(connection, "globex", receiver.url("/answers"))
+    for _ in range(10):
+        await insert(connection, "acme")
+    await installation.start()
+    await receiver.wait_arrived(6)
+
+    for number in range(20):
+        await insert(connection, "globex", number)
+
+    await receiver.wait_for(20)
+    assert sum(each.path == "/hangs" for each in receiver.arrivals) == 6
+
+
+async def test_the_job_of_a_killed_replica_comes_back_although_no_other_has_cached_its_endpoint(
+    installation, connection, receiver
+):
+    await enable(installation)
+    await add(connection, "acme", receiver.url())
+    job = await insert(connection, "acme")
+
+    async def hang(_arrival):
+        await asyncio.Event().wait()
+
+    receiver.answer = hang
+    first = await installation.start()
+    await receiver.wait_arrived(1)
+    first.signal(signal.SIGKILL)
+    await first.ended()
+    receiver.answer = accept
+    await connection.execute("UPDATE outbox.job SET locked_until = now()")
+    await installation.start("two")
+
+    await ends(connection, job, "done")
+    assert await rows(connection, "SELECT error_class FROM outbox.attempt") == [("lease_expired",)]
+
+
+async def test_latest_only_does_not_let_one_tenants_job_supersede_anothers(installation, connection, receiver):
+    await enable(installation, destinations={"search": {"url": receiver.url(), "topics": ["*"], "latest_only": ["*"]}})
+    for number, tenant in enumerate(("acme", "acme", "globex", "globex")):
+        last = await insert(connection, tenant, number, "order-1")
+    await installation.start()
+
+    await ends(connection, last, "done")
+
+    assert numbers(receiver.arrivals) == [1, 3]

@@ -1,0 +1,136 @@
+"""An endpoint that fails gets probes that charge nothing, and is disabled in the end. It pages nobody."""
+
+import json
+
+import pytest
+
+from tests.support.endpoints import enable
+from tests.support.receiver import accept, status
+from tests.support.table import counts, rows, until, value
+from tests.system.endpoints.tenants import add, ends, insert, numbers, set_state
+
+PROBING = "SELECT probing FROM outbox.endpoint"
+EVENTS = "SELECT topic, payload FROM outbox.job WHERE destination = 'application' ORDER BY id"
+# No replica sends to it, so its events stay in the table.
+SUBSCRIBE = "INSERT INTO outbox.destination (name, topics) VALUES ('application', '{relay.*}')"
+
+
+@pytest.mark.parametrize("answer", [500, 404])
+async def test_an_outage_longer_than_the_retry_budget_loses_no_job(installation, connection, receiver, answer):
+    await enable(installation, {"probe_cap_s": 0.05, "retry": {"base_s": 0.01, "factor": 1, "cap_s": 0.01}})
+    await add(connection, "acme", receiver.url())
+    jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
+    receiver.answer = status(answer)
+    await installation.start_two()
+    await receiver.wait_for(25)
+
+    receiver.answer = accept
+
+    await ends(connection, jobs[-1], "done")
+    assert numbers(each for each in receiver.arrivals if each.status == 204) == [0, 1, 2]
+    await until(connection, "SELECT NOT probing AND failing_since IS NULL FROM outbox.endpoint")
+
+
+async def test_a_job_that_is_refused_dies_and_the_next_of_its_entity_follows(installation, connection, receiver):
+    await enable(installation, {"retry": {"max_attempts": 12, "base_s": 0.01, "factor": 1, "cap_s": 0.01}})
+    await connection.execute(SUBSCRIBE)
+    await add(connection, "acme", receiver.url())
+    refused, later = [await insert(connection, "acme", number, "order-1") for number in range(2)]
+    receiver.answer = lambda arrival: status(422 if numbers([arrival]) == [0] else 204)(arrival)
+    await installation.start()
+
+    await ends(connection, later, "done")
+
+    assert await rows(connection, "SELECT status, attempts FROM outbox.job WHERE id = %s", refused) == [("dead", 12)]
+    assert await rows(connection, EVENTS) == []
+
+
+async def test_a_retry_after_binds_every_replica_and_outlasts_a_restart(installation, connection, receiver):
+    await enable(installation)
+    await add(connection, "acme", receiver.url("/busy"))
+    await add(connection, "globex", receiver.url("/free"))
+    receiver.answer = lambda arrival: (status(429, Retry_After="3600") if arrival.path == "/busy" else accept)(arrival)
+    first = await installation.start()
+    await insert(connection, "acme")
+    await until(connection, "SELECT bool_or(probe_at > now() + interval '59 min') FROM outbox.endpoint")
+    await first.stop()
+
+    await insert(connection, "acme")
+    await installation.start("two")
+    for _ in range(3):
+        await ends(connection, await insert(connection, "globex"), "done")
+
+    assert sum(each.path == "/busy" for each in receiver.arrivals) == 1
+
+
+async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_order(installation, connection, receiver):
+    await enable(installation)
+    name = await add(connection, "acme", receiver.url())
+    for number in range(3):
+        last = await insert(connection, "acme", number, "order-1")
+    receiver.answer = status(410)
+    await installation.start()
+    await until(connection, "SELECT state = 'disabled' AND state_by = 'relay' FROM outbox.endpoint")
+    await ends(connection, await insert(connection, "acme", 99), "discarded", "no subscriber")
+
+    receiver.answer = accept
+    await set_state(connection, "acme", name, "active")
+
+    await ends(connection, last, "done")
+    assert numbers(each for each in receiver.arrivals if each.status == 204) == [0, 1, 2]
+    assert await value(connection, "SELECT missed_from < missed_until FROM outbox.endpoint")
+    assert await value(connection, "SELECT count(*) FROM outbox.destination") == 0
+
+
+async def test_the_application_hears_of_failure_disabling_and_recovery(installation, connection, receiver):
+    await enable(installation, {"failing_after_s": 0.1, "disable_after_s": 0.6, "probe_cap_s": 0.05})
+    await connection.execute(SUBSCRIBE)
+    name = await add(connection, "acme", receiver.url())
+    job = await insert(connection, "acme")
+    receiver.answer = status(500)
+    replica = await installation.start()
+    await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
+
+    receiver.answer = accept
+    await set_state(connection, "acme", name, "active")
+    await ends(connection, job, "done")
+
+    events = await rows(connection, EVENTS)
+    assert [topic for topic, _ in events] == [f"relay.endpoint.{each}" for each in ("failing", "disabled", "recovered")]
+    assert {(each["destination"], each["data"]["tenant"]) for _, each in events} == {(name, "acme")}
+    assert [each for each in replica.events if each["level"] != "info" and name in json.dumps(each)] == []
+
+
+async def test_an_outage_of_the_relay_does_not_count_towards_disabling(installation, connection, receiver):
+    await enable(installation, {"probe_cap_s": 0.05})
+    await add(connection, "acme", receiver.url())
+    await insert(connection, "acme")
+    receiver.answer = status(500)
+    first = await installation.start()
+    await until(connection, PROBING)
+    await first.stop()
+    await connection.execute(
+        "UPDATE outbox.endpoint SET failing_since = failing_since - interval '6 d', probe_at = now() - interval '6 d', "
+        "failed_at = failed_at - interval '6 d', retry_at = retry_at - interval '6 d'"
+    )
+
+    await installation.start("two")
+
+    await until(connection, "SELECT failed_at > now() - interval '1 h' FROM outbox.endpoint")
+    assert await rows(connection, "SELECT state, failed_for_s < 3600 FROM outbox.endpoint") == [("active", True)]
+
+
+async def test_a_failing_endpoint_without_due_jobs_plans_no_probe_until_it_has_one(installation, connection, receiver):
+    await enable(installation)
+    await installation.start()
+    await add(connection, "acme", receiver.url())
+    await until(connection, "SELECT unsealed IS NULL AND NOT changed FROM outbox.endpoint")
+    await connection.execute(
+        "UPDATE outbox.endpoint SET probing = true, failures = 10, probe_at = now(), changed = true"
+    )
+    await until(connection, "SELECT probe_at IS NULL FROM outbox.endpoint")
+
+    await ends(connection, await insert(connection, "acme"), "done")
+
+    assert not await value(connection, PROBING)
+    assert await counts(connection) == {"done": 1}

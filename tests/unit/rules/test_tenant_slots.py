@@ -1,0 +1,102 @@
+"""Tenants take turns for slots, and so do the endpoints of each."""
+
+import random
+from collections import Counter, deque
+
+import pytest
+
+from relay.rules.fair_slots import Account
+from relay.rules.tenant_slots import TenantSlots
+
+
+def endpoints(tenant: str, number: int) -> list[Account]:
+    return [Account(f"{tenant}-{each}", tenant) for each in range(number)]
+
+
+def served(slots: TenantSlots, accounts: list[Account], requests: int) -> Counter[Account]:
+    """Every endpoint always wants four slots, and requests end in the order in which they began."""
+    in_flight, done = deque[Account](), Counter[Account]()
+
+    def ask(account: Account) -> None:
+        in_flight.extend([account] * slots.take(account, 4 - account.held, 0.0))
+
+    for account in accounts:
+        ask(account)
+    for _ in range(requests):
+        account = in_flight.popleft()
+        done[account] += 1
+        slots.record(account, "success", 0.0)
+        slots.give_back(account, 1)
+        in_flight.extend(slots.admit(0.0))
+        ask(account)
+    return done
+
+
+def test_a_tenant_gets_no_more_than_its_limit_however_many_slots_are_free():
+    slots = TenantSlots(1_000, 10)
+
+    assert sum(slots.take(each, 4, 0.0) for each in endpoints("acme", 20)) == 10
+    assert slots.take(Account("other", "globex"), 4, 0.0) == 4
+
+
+def test_a_tenant_with_twenty_endpoints_gets_no_more_turns_than_one_with_a_single_endpoint():
+    large, small = endpoints("large", 20), [Account(f"small-{each}", f"small-{each}") for each in range(30)]
+
+    done = served(TenantSlots(8, 64), [*large, *small], 6_000)
+
+    assert sum(done[each] for each in large) <= 1.5 * min(done[each] for each in small)
+    assert min(done[each] for each in large) > 0
+
+
+def test_the_endpoints_of_a_tenant_at_its_limit_take_turns():
+    accounts = endpoints("acme", 20)
+
+    done = served(TenantSlots(1_000, 5), accounts, 2_000)
+
+    assert min(done[each] for each in accounts) >= 90
+
+
+def test_an_endpoint_that_answers_does_not_wait_behind_its_tenants_failing_one():
+    slots = TenantSlots(8, 64)
+    failing = [Account(f"failing-{each}", f"tenant-{each}") for each in range(3)]
+    for account in failing:
+        slots.presume(account, 10)
+        slots.take(account, 1, 0.0)
+    assert failing[-1].waits
+
+    assert slots.take(Account("answers", failing[-1].tenant), 1, 0.0) == 1
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_limit_is_passed_and_everybody_in_line_is_served_in_the_end(seed):
+    rng, now_s = random.Random(seed), 0.0
+    slots = TenantSlots(rng.choice([8, 16, 64]), limit := rng.choice([1, 3, 10]))
+    accounts = [each for tenant in range(6) for each in endpoints(f"t{tenant}", rng.randint(1, 8))]
+
+    def finish(account: Account, outcome) -> None:
+        slots.record(account, outcome, now_s)
+        slots.give_back(account, 1)
+
+    for _ in range(1_000):
+        account, choice, now_s = rng.choice(accounts), rng.random(), now_s + 0.01
+        if choice < 0.55:
+            slots.take(account, rng.randint(1, 4), now_s)
+        elif choice < 0.6:
+            slots.forget(account)
+            slots.presume(account, rng.randint(0, 4))
+        elif account.held:
+            finish(account, rng.choice(["success", "failure"]))
+        slots.admit(now_s)
+        held = Counter(each.tenant for each in accounts for _ in range(each.held))
+        assert max(held.values(), default=0) <= limit
+        assert held.total() == slots.held <= slots.size
+        assert slots.waiting == sum(each.waits for each in accounts)
+
+    for _ in range(200):
+        now_s += 1
+        for account in accounts:
+            if account.held:
+                finish(account, "failure")
+            slots.admit(now_s)
+
+    assert (slots.waiting, slots.held) == (0, 0)
