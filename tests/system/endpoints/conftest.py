@@ -1,0 +1,12 @@
+"""Real `relay` processes on the shared database."""
+
+import pytest
+
+from tests.support.replica import Installation
+
+
+@pytest.fixture
+async def installation(sandbox, tmp_path, database):
+    installation = Installation(sandbox, tmp_path, database)
+    yield installation
+    await installation.close()
