@@ -30,6 +30,18 @@ class InvalidFieldError(RelayError):
         self.field = field
 
 
+class NotFoundError(RelayError):
+    """The tenant has no such endpoint or job. The text is the same if another tenant has it."""
+
+
+class AllowanceError(RelayError):
+    """A tenant has started as many tests or resends as it may. It may start more in `retry_after_s` seconds."""
+
+    def __init__(self, sentence: str, *, retry_after_s: float) -> None:
+        super().__init__(sentence)
+        self.retry_after_s = retry_after_s
+
+
 class UnreadableCredentialsError(RelayError):
     """The credentials of an endpoint cannot be decrypted, since their key is missing or their row was damaged."""
 

@@ -1,11 +1,17 @@
-"""The part of `relay sync` that enables endpoints and writes the catalogue of topics."""
+"""Reads the catalogue of topics, and writes it for `relay sync`, which also enables endpoints."""
 
 from relay.database.connection.pool import Database
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoint import CatalogueTopic, EndpointPolicy
 from relay.rules.text import escaped
 from relay.rules.topics import patterns_of
+
+
+async def topics(database: Database) -> list[CatalogueTopic]:
+    """Returns the catalogue as the database has it, by name."""
+    [rows] = await database.transact(("catalogue", {}))
+    return [row.into(CatalogueTopic) for row in rows]
 
 
 async def obstacle(database: Database, policy: EndpointPolicy, *, generation: int) -> str | None:
@@ -46,12 +52,12 @@ async def refuse_obstacle(database: Database, policy: EndpointPolicy, *, generat
 
 async def sync_catalogue(database: Database, policy: EndpointPolicy, *, generation: int, actor: str) -> bool:
     """Writes the settings and the catalogue, unless a higher generation has. Returns whether anything was changed."""
-    topics = [{**each._asdict(), "patterns": patterns_of(each.name)} for each in policy.topics]
+    wanted = [{**each._asdict(), "patterns": patterns_of(each.name)} for each in policy.topics]
     parameters = {
         "enabled": policy.enabled,
         "max_per_tenant": policy.max_per_tenant,
         "insecure_http": policy.insecure_http,
-        "topics": as_jsonb(topics),
+        "topics": as_jsonb(wanted),
         "generation": generation,
         "actor": actor,
     }

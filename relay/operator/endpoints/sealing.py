@@ -50,15 +50,19 @@ async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolic
         except UnreadableCredentialsError as error:
             await transaction.fetch("endpoint_fault", {"name": row.name, "fault": str(error)})
             continue
-        credentials = _merged(before, row.unsealed)
-        try:
-            changes.append(Change(row.name, row.tenant, checked(credentials, row.filter, policy)))
-        except InvalidFieldError as error:
-            # Stored all the same, so that nothing stays in clear and a later change has to correct only this field.
-            changes.append(Change(row.name, row.tenant, credentials, str(error)))
+        changes.append(judged(row.name, row.tenant, _merged(before, row.unsealed), row.filter, policy))
     if changes:
         await store(transaction, keyring, changes)
     return len(changes)
+
+
+def judged(name: str, tenant: str, credentials: Credentials, filter_text: str | None, policy: EndpointPolicy) -> Change:
+    """Returns what to store, with the first fault of the credentials or the filter."""
+    try:
+        return Change(name, tenant, checked(credentials, filter_text, policy))
+    except InvalidFieldError as error:
+        # Stored all the same, so that nothing stays in clear and a later change has to correct only this field.
+        return Change(name, tenant, credentials, str(error))
 
 
 def checked(credentials: Credentials, filter_text: str | None, policy: EndpointPolicy) -> Credentials:

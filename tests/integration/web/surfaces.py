@@ -19,7 +19,9 @@ _TABLE = re.compile(r"(<!-- table: surfaces -->\n).*?\n(?=\n)", re.DOTALL)
 
 
 def changes(command: click.Command = main, name: str = "relay") -> Iterator[tuple[str, click.Command]]:
-    """Yields every command that changes the outbox."""
+    """Yields every command that changes the outbox. Those for endpoints have their own table, on their own page."""
+    if name == "relay endpoint":
+        return
     if any(each.name == "by" for each in command.params):
         yield name, command
     if isinstance(command, click.Group):

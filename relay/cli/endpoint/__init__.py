@@ -1,0 +1,14 @@
+"""The commands of `relay endpoint`."""
+
+import click
+
+from relay.cli.endpoint import deliveries, keys, manage
+
+
+@click.group()
+def endpoint() -> None:
+    """Manage the webhooks that tenants own. The configuration needs the section endpoints."""
+
+
+for _command in (*manage.COMMANDS, *keys.COMMANDS, *deliveries.COMMANDS):
+    endpoint.add_command(_command)

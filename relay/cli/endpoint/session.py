@@ -1,0 +1,66 @@
+"""What the commands for endpoints share: their database and tenant, and options that may name a secret."""
+
+import contextlib
+from collections.abc import AsyncIterator
+
+import click
+
+from relay.cli.options import all_of, by_option, json_option, why_option
+from relay.cli.runner import actor, load_settings, open_database
+from relay.config.secrets import from_option
+from relay.database.connection.pool import Database
+from relay.errors import ConfigError
+from relay.model.endpoint import EndpointPolicy
+from relay.operator.endpoints.oversight import tenant_of
+from relay.operator.endpoints.scope import Scope
+
+name_argument = click.argument("name")
+change_options = all_of(by_option, why_option, json_option)
+
+
+def secret_reference(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
+    """Returns the text that `env:NAME` or `file:PATH` names. Raises BadParameter for anything else."""
+    try:
+        return None if value is None else from_option(value).text()
+    except ValueError as error:
+        raise click.BadParameter(str(error), context, parameter) from None
+
+
+def text_or_reference(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
+    """Like `secret_reference`, but any other text stands for itself."""
+    is_reference = value is not None and value.startswith(("env:", "file:"))
+    return secret_reference(context, parameter, value) if is_reference else value
+
+
+secret_option = click.option(
+    "--secret", metavar="REFERENCE", callback=secret_reference, help="Import this secret: env:NAME or file:PATH."
+)
+
+
+@contextlib.asynccontextmanager
+async def opened(context: click.Context) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
+    """Opens the database. Raises ConfigError without the section `endpoints`."""
+    settings = load_settings(context)
+    policy = settings.resolved_endpoints()
+    if policy is None:
+        raise ConfigError("endpoints: this section is missing; docs/produce/endpoints.md shows how to add it")
+    async with open_database(settings) as database:
+        yield database, policy
+
+
+@contextlib.asynccontextmanager
+async def of_tenant(
+    context: click.Context, tenant: str, by: str | None = None, why: str | None = None
+) -> AsyncIterator[Scope]:
+    """Opens the database for one tenant."""
+    async with opened(context) as (database, policy):
+        yield Scope(database, policy, tenant, by or actor(), why)
+
+
+@contextlib.asynccontextmanager
+async def of_endpoint(
+    context: click.Context, name: str, by: str | None = None, why: str | None = None
+) -> AsyncIterator[Scope]:
+    """Opens the database for the tenant that owns an endpoint. Raises NotFoundError."""
+    async with opened(context) as (database, policy):
+        yield Scope(database, policy, await tenant_of(database, name), by or actor(), why)

@@ -1,0 +1,10 @@
+-- Locks and reads an endpoint of a tenant, with the database's time.
+--
+-- locks   the row, waited for. Producers and claims read it without a lock.
+-- index   endpoint_pkey or endpoint_slot.
+SELECT e.name, e.tenant, e.version, e.on_dead, e.topics, e.filter::text, e.origin, e.key_id, e.sealed,
+       e.unsealed IS NOT NULL AS unsealed, e.fault, e.state, e.state_by,
+       extract(epoch FROM now())::float8 AS now_epoch_s
+  FROM outbox.endpoint e
+ WHERE e.name = %(name)s AND e.tenant = %(tenant)s
+   FOR UPDATE

@@ -1,0 +1,5 @@
+-- The tenant of an endpoint.
+--
+-- locks   none.
+-- index   endpoint_pkey.
+SELECT e.tenant FROM outbox.endpoint e WHERE e.name = %(name)s

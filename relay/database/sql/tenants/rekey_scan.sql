@@ -1,0 +1,16 @@
+-- The next `width` endpoints after the name `after`. Those with another key than `key_id` are `stale`, and have their
+-- credentials in the result if they could be locked.
+--
+-- locks   the stale rows, SKIP LOCKED: an application's transaction may hold one for long.
+-- index   endpoint_pkey.
+-- order   name.
+SELECT s.name, s.stale, e.tenant, e.key_id, e.sealed
+  FROM (SELECT k.name, (k.key_id <> %(key_id)s::text) IS TRUE AS stale
+          FROM outbox.endpoint k
+         WHERE k.name > %(after)s::text
+         ORDER BY k.name
+         LIMIT %(width)s) s
+  LEFT JOIN LATERAL (
+       SELECT k.tenant, k.key_id, k.sealed FROM outbox.endpoint k WHERE s.stale AND k.name = s.name FOR UPDATE SKIP LOCKED
+       ) e ON true
+ ORDER BY s.name

@@ -1,0 +1,43 @@
+-- The endpoints of a tenant, or the one with `name`, and what their jobs wait for. The counts stop at `cap`.
+--
+-- Blocked jobs are only in job_lane, and unordered ones only in job_due, so `waiting` reads both. Each subquery states
+-- the order of its index, and BETWEEN keeps job_pkey out of its plan; see claim.sql.
+--
+-- locks   none.
+-- index   endpoint_slot; job_due, job_lane, job_dead, job_standing.
+-- order   oldest first.
+SELECT e.name, e.tenant, e.origin, e.description, e.topics, e.filter::text, e.on_dead, e.idempotency_key, e.created_at,
+       e.state, e.state_since, e.state_by, e.state_why, e.missed_from, e.missed_until,
+       e.key_id, e.sealed AS ciphertext, e.unsealed IS NULL AS sealed, e.fault,
+       e.failing_since, e.failing_why, e.probing, e.probe_at, outbox.first_run_at(e.name) AS first_run_at, now() AS now,
+       least(%(cap)s, greatest(due.jobs, due.unordered + lanes.jobs)) AS waiting,
+       (SELECT count(*)
+          FROM (SELECT
+                  FROM outbox.job j
+                 WHERE j.status = 'dead' AND j.destination BETWEEN e.name AND e.name
+                 ORDER BY j.destination, j.id
+                 LIMIT %(cap)s) d) AS dead,
+       (SELECT j.id
+          FROM outbox.job j
+         WHERE j.status = 'dead' AND j.holds_lane AND j.destination BETWEEN e.name AND e.name
+         ORDER BY j.destination, j.id
+         LIMIT 1) AS blocking_job
+  FROM outbox.endpoint e
+ CROSS JOIN LATERAL (
+       SELECT count(*) AS jobs, count(*) FILTER (WHERE p.entity_key IS NULL) AS unordered
+         FROM (SELECT j.entity_key
+                 FROM outbox.job j
+                WHERE j.status = 'pending' AND j.destination BETWEEN e.name AND e.name
+                ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
+                LIMIT %(cap)s) p
+       ) due
+ CROSS JOIN LATERAL (
+       SELECT count(*) FILTER (WHERE l.status IN ('pending', 'blocked')) AS jobs
+         FROM (SELECT j.status
+                 FROM outbox.job j
+                WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination BETWEEN e.name AND e.name
+                ORDER BY j.destination, j.entity_key, j.id
+                LIMIT 2 * %(cap)s) l
+       ) lanes
+ WHERE e.tenant = %(tenant)s AND (%(name)s::text IS NULL OR e.name = %(name)s::text)
+ ORDER BY e.created_at, e.slot

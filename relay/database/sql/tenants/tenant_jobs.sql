@@ -1,0 +1,32 @@
+-- Scans `width` jobs of a tenant below the id `before`. Returns the ids of up to `most` jobs of endpoints that match,
+-- and the last id scanned if more may follow. A filter that is null matches everything.
+--
+-- Ids are nearly in the order of the inserts, so the walk ends a minute before `since`.
+--
+-- locks   none.
+-- index   job_tenant, read backwards. A comparison of rows can only be read from that index.
+-- order   newest first.
+WITH scanned AS MATERIALIZED (
+    SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.discard_reason
+      FROM outbox.job j
+     WHERE (j.tenant, j.id) < (%(tenant)s::text, %(before)s::bigint) AND j.tenant >= %(tenant)s::text
+     ORDER BY j.tenant DESC, j.id DESC
+     LIMIT %(width)s
+)
+SELECT ARRAY(SELECT s.id
+               FROM scanned s
+              WHERE starts_with(s.destination, 'ep.') AND s.discard_reason IS DISTINCT FROM 'forbidden'
+                AND (%(endpoint)s::text IS NULL OR s.destination = %(endpoint)s::text)
+                AND (%(topic)s::text IS NULL OR s.topic = %(topic)s::text
+                     OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1))))
+                AND (%(entity_key)s::text IS NULL OR s.entity_key = %(entity_key)s::text)
+                AND (%(status)s::text IS NULL OR s.status = %(status)s::text)
+                AND (%(idempotency_key)s::text IS NULL OR s.idempotency_key = %(idempotency_key)s::text)
+                AND (%(since)s::timestamptz IS NULL OR s.created_at >= %(since)s::timestamptz)
+                AND (%(until)s::timestamptz IS NULL OR s.created_at <= %(until)s::timestamptz)
+              ORDER BY s.id DESC
+              LIMIT %(most)s) AS ids,
+       (SELECT min(s.id)
+          FROM scanned s
+        HAVING count(*) = %(width)s
+           AND (max(s.created_at) < %(since)s::timestamptz - interval '1 min') IS NOT TRUE) AS last_scanned

@@ -1,0 +1,23 @@
+-- Those of these jobs that belong to a tenant and to an endpoint, with their last error. The tenant may not see a job
+-- that was discarded as forbidden.
+--
+-- locks   none.
+-- index   job_pkey; attempt_pkey. IS TRUE keeps job_tenant out of the plan.
+-- order   newest first.
+SELECT j.id, j.destination AS endpoint, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts, j.created_at,
+       CASE j.status WHEN 'pending' THEN j.run_at END AS due_at, j.finished_at, j.discard_reason,
+       CASE j.status WHEN 'done' THEN j.locked_by::integer END AS answer,
+       coalesce(j.content_type, 'application/json') AS content_type, a.error,
+       j.holds_lane AND j.entity_key IS NOT NULL
+       AND (j.status = 'dead' OR (j.status = 'pending' AND a.error IS NOT NULL)) AS blocks
+  FROM outbox.job j
+  LEFT JOIN LATERAL (
+       SELECT k.error_class || ': ' || k.detail AS error
+         FROM outbox.attempt k
+        WHERE k.job_id = j.id
+        ORDER BY k.claim DESC
+        LIMIT 1
+       ) a ON true
+ WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.tenant = %(tenant)s::text AND starts_with(j.destination, 'ep.')) IS TRUE
+   AND j.discard_reason IS DISTINCT FROM 'forbidden'
+ ORDER BY j.id DESC

@@ -1,0 +1,139 @@
+"""Adds, changes and deletes the endpoints of a tenant.
+
+Each change is one transaction that calls the SQL function which applications call too, so the limits and the audit log
+are the same. The function gets only the origin of the URL, and no header or secret. The credentials follow encrypted,
+so they never reach PostgreSQL in clear.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from relay.config.endpoint_input import checked_filter, checked_headers, checked_secret, checked_url
+from relay.database.store.rows import as_jsonb
+from relay.errors import InvalidFieldError
+from relay.model.endpoint import Credentials, EndpointState, SigningSecret
+from relay.operator.endpoints import sealing, viewing
+from relay.operator.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
+from relay.operator.endpoints.viewing import Endpoint
+from relay.rules.endpoint_destination import origin_of
+
+#: As `Fields.filter`, this removes the filter.
+NO_FILTER = "null"
+
+
+@dataclass(frozen=True, slots=True)
+class Fields:
+    """What a tenant can set. None is the default when adding, and no change otherwise. `filter` is JSON text."""
+
+    url: str | None = field(default=None, repr=False)
+    topics: Sequence[str] | None = None
+    description: str | None = None
+    headers: Mapping[str, str] | None = field(default=None, repr=False)
+    filter: str | None = None
+    on_dead: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Added:
+    """An endpoint and its signing secret. It was not `created` if an earlier one has the same idempotency key."""
+
+    endpoint: Endpoint
+    secret: str = field(repr=False)
+    created: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Deleted:
+    """An endpoint that was deleted."""
+
+    name: str
+    tenant: str
+
+
+async def add(scope: Scope, fields: Fields, *, secret: str | None = None, idempotency_key: str | None = None) -> Added:
+    """Adds an endpoint, with an imported `secret` or a new one. Raises InvalidFieldError."""
+    check_text(secret=secret, idempotency_key=idempotency_key)
+    fields = _checked(scope, fields)
+    if fields.url is None:
+        raise InvalidFieldError("url", "is required")
+    first = sealing.new_secret() if secret is None else SigningSecret(checked_secret(secret))
+    credentials = Credentials(fields.url, tuple((fields.headers or {}).items()), (first,))
+    async with scope.transaction() as transaction:
+        arguments = {**_arguments(scope, fields), "idempotency_key": idempotency_key}
+        [(name,)] = await transaction.fetch("endpoint_add", arguments)
+        [(created,)] = await transaction.fetch("endpoint_is_new", {"name": name})
+        if created:
+            await sealing.store(transaction, scope.keyring, [sealing.Change(name, scope.tenant, credentials)])
+        else:
+            credentials = scope.credentials(await scope.lock(transaction, name))
+    return Added(await viewing.show(scope, name, with_url=True), credentials.secrets[0].text, created)
+
+
+async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointState | None = None) -> Endpoint:
+    """Changes an endpoint. A URL with another origin removes the headers, unless `fields` has new ones.
+
+    Raises NotFoundError, InvalidFieldError or UnreadableCredentialsError.
+    """
+    async with scope.transaction() as transaction:
+        row = await scope.lock(transaction, name)
+        fields = _checked(scope, fields)
+        # An empty object makes the function record that the headers change.
+        headers = None if fields.headers is None else as_jsonb({})
+        arguments = {**_arguments(scope, fields), "name": name, "headers": headers, "state": state}
+        await transaction.fetch("endpoint_change", arguments)
+        if (fields.url, fields.headers, fields.filter) != (None, None, None):
+            credentials = _changed(scope.credentials(row), fields, row.origin)
+            filter_text = {None: row.filter, NO_FILTER: None}.get(fields.filter, fields.filter)
+            judged = sealing.judged(name, scope.tenant, credentials, filter_text, scope.policy)
+            await sealing.store(transaction, scope.keyring, [judged])
+    return await viewing.show(scope, name, with_url=True)
+
+
+async def pause(scope: Scope, name: str) -> Endpoint:
+    """Keeps the endpoint's jobs, also new ones, until it is resumed."""
+    return await change(scope, name, Fields(), state="paused")
+
+
+async def resume(scope: Scope, name: str) -> Endpoint:
+    """Makes a paused or disabled endpoint active. Raises InvalidFieldError if the operator has disabled it."""
+    return await change(scope, name, Fields(), state="active")
+
+
+async def delete(scope: Scope, name: str) -> Deleted:
+    """Deletes an endpoint, whose waiting jobs a replica then discards. Raises NotFoundError."""
+    if not is_name(name):
+        raise no_such_endpoint()
+    async with scope.transaction() as transaction:
+        [(deleted,)] = await transaction.fetch("endpoint_delete", {**scope.parameters, "name": name})
+    if not deleted:
+        raise no_such_endpoint()
+    return Deleted(name, scope.tenant)
+
+
+def _checked(scope: Scope, fields: Fields) -> Fields:
+    """Returns the fields with the URL in its stored form. The SQL functions check the topics and the lengths."""
+    check_text(url=fields.url, description=fields.description, filter=fields.filter, on_dead=fields.on_dead)
+    check_text(topics="".join(fields.topics or ()))
+    if fields.headers is not None:
+        checked_headers(fields.headers, scope.policy)
+    if fields.filter is not None and fields.filter != NO_FILTER:
+        checked_filter(fields.filter)
+    return fields if fields.url is None else replace(fields, url=checked_url(fields.url, scope.policy))
+
+
+def _arguments(scope: Scope, fields: Fields) -> dict[str, object]:
+    return {
+        **scope.parameters,
+        "origin": fields.url and origin_of(fields.url),
+        "topics": None if fields.topics is None else list(fields.topics),
+        "description": fields.description,
+        "filter": fields.filter,
+        "on_dead": fields.on_dead,
+    }
+
+
+def _changed(before: Credentials, fields: Fields, origin: str) -> Credentials:
+    moves = fields.url is not None and origin_of(fields.url) != origin
+    kept = () if moves else before.headers
+    headers = kept if fields.headers is None else tuple(fields.headers.items())
+    return Credentials(fields.url or before.url, headers, before.secrets)

@@ -1,0 +1,102 @@
+"""Erases a tenant: its endpoints, and its jobs as far as nobody else waits for them.
+
+| job of the tenant                                   | what happens                              |
+|-----------------------------------------------------|-------------------------------------------|
+| of an endpoint, or discarded without a destination  | deleted with its attempts, unless it runs |
+| of a configured destination, delivered or discarded | erased as by `relay job erase`            |
+| of a configured destination, undelivered; unrouted  | kept and counted                          |
+
+A job that is deleted or erased no longer has the tenant, so an erasure that was interrupted can start again.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from relay.database.row import Row
+from relay.database.store import lanes
+from relay.database.store.bisect import bisect
+from relay.model.endpoint import is_endpoint
+from relay.operator.endpoints.history import position
+from relay.operator.endpoints.scope import Scope
+
+#: How many jobs one call scans, and how many of them one transaction changes.
+WIDTH = 2_000
+_BATCH = 100
+_FINISHED = {"done", "discarded"}
+
+
+@dataclass(frozen=True, slots=True)
+class ErasedTenant:
+    """What one step of an erasure did. Unless `cursor` is null, a further call with it continues.
+
+    `kept` jobs are not delivered to a configured destination yet. `left` jobs were running or locked. An erasure that
+    starts again later, without a cursor, finds both.
+    """
+
+    endpoints: int = 0
+    deleted: int = 0
+    erased: int = 0
+    kept: int = 0
+    left: int = 0
+    cursor: str | None = None
+
+    def then(self, step: "ErasedTenant") -> "ErasedTenant":
+        """Returns the sums with the following step."""
+        return ErasedTenant(
+            self.endpoints + step.endpoints,
+            self.deleted + step.deleted,
+            self.erased + step.erased,
+            self.kept + step.kept,
+            self.left + step.left,
+            step.cursor,
+        )
+
+
+async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool = False) -> ErasedTenant:
+    """Deletes the tenant's endpoints, and handles its next WIDTH jobs. With `dry_run` it only counts."""
+    scan = {"tenant": scope.tenant, "after": position(cursor, 0), "width": WIDTH}
+    if dry_run:
+        [found] = await scope.database.transact(("tenant_endpoints", {**scan, "name": None, "cap": 0}))
+        endpoints = 0 if cursor else len(found)
+    else:
+        async with scope.transaction() as transaction:
+            endpoints = len(await transaction.fetch("tenant_endpoints_delete", scope.parameters))
+            await scope.record(transaction, "tenant erase", None, endpoints=endpoints, after=scan["after"])
+    [jobs] = await scope.database.transact(("tenant_scan", scan))
+    own = [job for job in jobs if _is_own(job)]
+    finished = [job for job in jobs if not _is_own(job) and job.status in _FINISHED]
+    deleted, erased = sum(job.status != "running" for job in own), len(finished)
+    if not dry_run:
+        deleted = sum([len(await bisect(batch, partial(_delete, scope))) for batch in _batches(own)])
+        erased = sum([len(await bisect(batch, partial(_erase, scope))) for batch in _batches(finished)])
+    handled = len(own) + len(finished)
+    following = str(jobs[-1].id) if len(jobs) == WIDTH else None
+    return ErasedTenant(endpoints, deleted, erased, len(jobs) - handled, handled - deleted - erased, following)
+
+
+def _is_own(job: Row) -> bool:
+    """Whether only the tenant had an interest in the job."""
+    return bool(job.status == "discarded") if job.destination is None else is_endpoint(job.destination)
+
+
+def _batches(jobs: Sequence[Row]) -> list[Sequence[Row]]:
+    return [jobs[start : start + _BATCH] for start in range(0, len(jobs), _BATCH)]
+
+
+async def _delete(scope: Scope, batch: Sequence[Row], *, patient: bool) -> list[int]:
+    touched = {(job.destination, job.entity_key) for job in batch if job.holds_lane and job.entity_key is not None}
+    async with lanes.locked(scope.database, touched, patient=patient) as transaction:
+        rows = await transaction.fetch("tenant_jobs_delete", {"tenant": scope.tenant, "ids": [job.id for job in batch]})
+        await transaction.fetch("erase_attempts", {"ids": [row.id for row in rows]})
+    return [row.id for row in rows]
+
+
+async def _erase(scope: Scope, batch: Sequence[Row], *, patient: bool) -> list[int]:
+    """Erases jobs that are still finished. They are in no lane, so none is locked."""
+    which = {"ids": [job.id for job in batch], "destinations": [job.destination for job in batch], "discard": False}
+    async with scope.database.transaction(patient=patient) as transaction:
+        ids = [row.id for row in await transaction.fetch("erase", {**scope.parameters, **which})]
+        await transaction.fetch("erase_attempts", {"ids": ids})
+        await transaction.fetch("tenant_jobs_forget", {"ids": ids})
+    return ids

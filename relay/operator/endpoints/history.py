@@ -1,0 +1,159 @@
+"""Lists and shows the jobs of a tenant's endpoints, never those of configured destinations.
+
+A job's `id` and a page's `cursor` come from the sequence of all jobs, like the header Relay-Sequence.
+"""
+
+from dataclasses import asdict, dataclass
+from datetime import datetime, timedelta
+from typing import Literal, cast, get_args
+
+from relay.database.row import Row
+from relay.errors import InvalidFieldError, NotFoundError
+from relay.operator.endpoints.scope import Scope, check_text
+from relay.operator.jobs import readable
+
+EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]
+STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
+#: How many jobs of the tenant one page scans, and how many it returns at most.
+WIDTH = 5_000
+MOST = 200
+_RESPONSE_BYTES = 4_096
+_LAST = 2**63 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class JobFilter:
+    """Which jobs to list. None matches everything. `topic` may be a pattern.
+
+    `since` and `until` bound the time of the insert. A timedelta counts back from the database's now().
+    """
+
+    endpoint: str | None = None
+    topic: str | None = None
+    entity_key: str | None = None
+    status: str | None = None
+    idempotency_key: str | None = None
+    since: datetime | timedelta | None = None
+    until: datetime | timedelta | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointJob:
+    """One event for one endpoint.
+
+    `answer` is the HTTP status of a delivery, and `error` that of the last failed attempt. A pending job is due at
+    `due_at`. A job that `blocks` has failed and holds back the later jobs of its entity.
+    """
+
+    id: int
+    endpoint: str
+    topic: str
+    entity_key: str | None
+    idempotency_key: str
+    status: EndpointJobStatus
+    attempts: int
+    created_at: datetime
+    due_at: datetime | None
+    finished_at: datetime | None
+    answer: int | None
+    error: str | None
+    discard_reason: str | None
+    blocks: bool
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointJobPage:
+    """Jobs, newest first. `cursor` is null after the last page; an earlier page can be short or empty."""
+
+    jobs: list[EndpointJob]
+    cursor: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointAttempt:
+    """A failed attempt. `response` is the start of the answer's body, as text."""
+
+    attempt: int
+    failed_at: datetime
+    error_class: str
+    status: int | None
+    duration_s: float
+    detail: str
+    response: str
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointJobDetails:
+    """A job with its failed attempts, oldest first. The body is in `payload` if it is UTF-8, else in base64."""
+
+    job: EndpointJob
+    content_type: str
+    payload: str | None
+    payload_base64: str | None
+    attempts: list[EndpointAttempt]
+
+
+async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: str | None = None) -> EndpointJobPage:
+    """Returns at most `most` jobs, from the `cursor` of the previous page on. Raises InvalidFieldError."""
+    filters = asdict(wanted)
+    check_text(**{name: value for name, value in filters.items() if isinstance(value, str)})
+    if wanted.status is not None and wanted.status not in STATUSES:
+        raise InvalidFieldError("status", f"expected one of {', '.join(STATUSES)}")
+    if not 1 <= most <= MOST:
+        raise InvalidFieldError("limit", f"expected 1 to {MOST}")
+    filters |= {"since": await as_time(scope, wanted.since), "until": await as_time(scope, wanted.until)}
+    scan = {"tenant": scope.tenant, "before": position(cursor, _LAST), "width": WIDTH, "most": most + 1}
+    [[(ids, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**filters, **scan}))
+    following = ids[most - 1] if len(ids) > most else last_scanned
+    jobs = [row.into(EndpointJob) for row in await _rows(scope, ids[:most])]
+    return EndpointJobPage(jobs, following and str(following))
+
+
+async def find_job(scope: Scope, job_id: int) -> EndpointJob:
+    """Returns one job. Raises NotFoundError."""
+    return (await _row(scope, job_id)).into(EndpointJob)
+
+
+async def show_job(scope: Scope, job_id: int) -> EndpointJobDetails:
+    """Returns one job with its payload and its failed attempts. Raises NotFoundError."""
+    row = await _row(scope, job_id)
+    bodies, failures = await scope.database.transact(
+        ("body", {"ids": [job_id]}), ("attempts", {"ids": [job_id], "response_bytes": _RESPONSE_BYTES})
+    )
+    if not bodies:
+        raise _no_such_job()
+    attempts = [each.into(EndpointAttempt, response=each.response.decode(errors="replace")) for each in failures]
+    return EndpointJobDetails(row.into(EndpointJob), row.content_type, *readable(bodies[0].body), attempts)
+
+
+async def as_time(scope: Scope, at: datetime | timedelta | None) -> datetime | None:
+    """Returns an age as a time of the database's clock, and anything else as it is."""
+    if not isinstance(at, timedelta):
+        return at
+    [[(now,)]] = await scope.database.transact(("now", {}))
+    return cast("datetime", now) - at
+
+
+def position(cursor: str | None, start: int) -> int:
+    """Returns the job's id in a cursor, or `start` without one. Raises InvalidFieldError."""
+    if cursor is None:
+        return start
+    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= _LAST):
+        raise InvalidFieldError("cursor", "expected the cursor of the previous response")
+    return int(cursor)
+
+
+async def _row(scope: Scope, job_id: int) -> Row:
+    rows = await _rows(scope, [job_id] if 0 < job_id <= _LAST else [])
+    if not rows:
+        raise _no_such_job()
+    return rows[0]
+
+
+async def _rows(scope: Scope, ids: list[int]) -> list[Row]:
+    [rows] = await scope.database.transact(("tenant_jobs_by_id", {"tenant": scope.tenant, "ids": ids})) if ids else [[]]
+    return rows
+
+
+def _no_such_job() -> NotFoundError:
+    return NotFoundError("the tenant has no such job")

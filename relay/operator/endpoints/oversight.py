@@ -1,0 +1,94 @@
+"""What only the operator can do: search all tenants, and disable an endpoint so that its tenant cannot enable it."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal
+
+from relay.database.connection.pool import Database
+from relay.errors import InvalidFieldError, NotFoundError
+from relay.model.endpoint import EndpointState
+from relay.operator.endpoints import viewing
+from relay.operator.endpoints.scope import Scope, check_text, is_name
+from relay.operator.endpoints.viewing import Endpoint
+
+#: What a search can ask for: a state, or `failing` for an endpoint whose last attempt has failed.
+CONDITIONS = ("active", "paused", "disabled", "failing")
+#: How many endpoints one page scans.
+WIDTH = 20_000
+# The upper bound of `endpoints.max_per_tenant`.
+_MOST_OF_TENANT = 100
+
+
+@dataclass(frozen=True, slots=True)
+class FoundEndpoint:
+    """An endpoint in the result of a search. It contains no credential."""
+
+    name: str
+    tenant: str
+    origin: str
+    topics: list[str]
+    state: EndpointState
+    failing_since: datetime | None
+
+
+@dataclass(frozen=True, slots=True)
+class FoundEndpoints:
+    """Endpoints by tenant. `cursor` is null after the last page; an earlier page can be short or empty."""
+
+    endpoints: list[FoundEndpoint]
+    cursor: str | None
+
+
+async def find(
+    database: Database,
+    text: str = "",
+    *,
+    tenant: str | None = None,
+    condition: str | None = None,
+    most: int = 100,
+    cursor: str | None = None,
+) -> FoundEndpoints:
+    """Returns the endpoints whose tenant, origin or name contains `text`, in upper or lower case.
+
+    With `tenant` it reads only the endpoints of that tenant. Raises InvalidFieldError.
+    """
+    check_text(text=text, tenant=tenant, cursor=cursor)
+    if condition is not None and condition not in CONDITIONS:
+        raise InvalidFieldError("state", f"expected one of {', '.join(CONDITIONS)}")
+    slot, _, after_tenant = (cursor or f"0:{tenant or ''}").partition(":")
+    if not (slot.isascii() and slot.isdecimal() and len(slot) < 9):
+        raise InvalidFieldError("cursor", "expected the cursor of the previous response")
+    width = WIDTH if tenant is None else _MOST_OF_TENANT
+    scan = {"after_tenant": after_tenant, "after_slot": int(slot), "width": width, "most": most + 1, "tenant": tenant}
+    [rows] = await database.transact(("endpoint_search", {"text": text, "condition": condition, **scan}))
+    page = rows[:most]
+    more = len(rows) > most or (tenant is None and page and page[-1].is_last)
+    found = [row.into(FoundEndpoint) for row in page if row.matches]
+    return FoundEndpoints(found, f"{page[-1].slot}:{page[-1].tenant}" if more else None)
+
+
+async def tenant_of(database: Database, name: str) -> str:
+    """Returns the tenant that owns an endpoint. Raises NotFoundError."""
+    [found] = await database.transact(("endpoint_tenant", {"name": name})) if is_name(name) else [[]]
+    if not found:
+        raise NotFoundError(f"there is no endpoint {name!r}; `relay endpoint list` finds endpoints")
+    return str(found[0].tenant)
+
+
+async def disable(scope: Scope, name: str) -> Endpoint:
+    """Disables an endpoint until the operator enables it. Its tenant can read `scope.why`. Raises NotFoundError."""
+    return await _set_state(scope, name, "disabled", "endpoint disable")
+
+
+async def enable(scope: Scope, name: str) -> Endpoint:
+    """Makes an endpoint active, whoever has paused or disabled it. Raises NotFoundError."""
+    return await _set_state(scope, name, "active", "endpoint enable")
+
+
+async def _set_state(scope: Scope, name: str, state: Literal["active", "disabled"], verb: str) -> Endpoint:
+    async with scope.transaction() as transaction:
+        row = await scope.lock(transaction, name)
+        if (row.state, state) != ("active", "active"):
+            await transaction.fetch("endpoint_state", {"name": name, "state": state, "why": scope.why})
+            await scope.record(transaction, verb, name, was=row.state)
+    return await viewing.show(scope, name, with_url=False)

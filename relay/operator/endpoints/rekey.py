@@ -1,0 +1,60 @@
+"""Encrypts the credentials of all endpoints with the first key, so that the other keys can be removed."""
+
+from dataclasses import dataclass, replace
+
+from relay.config.keyring import Keyring, Sealed
+from relay.database.connection.pool import Database
+from relay.database.store.rows import as_jsonb
+from relay.errors import UnreadableCredentialsError
+from relay.model.endpoint import EndpointPolicy
+
+#: How many endpoints one transaction scans.
+WIDTH = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Rekeyed:
+    """How many endpoints were encrypted with the key `key_id`, or would be, and how many still need another key.
+
+    Another session held the rows of the `locked` ones. The key of the `unreadable` ones is missing, or their row is
+    damaged.
+    """
+
+    key_id: str
+    dry_run: bool
+    rekeyed: int = 0
+    locked: int = 0
+    unreadable: int = 0
+
+
+async def rekey(
+    database: Database, policy: EndpointPolicy, *, actor: str, why: str | None = None, dry_run: bool = False
+) -> Rekeyed:
+    """Goes through all endpoints in small transactions. A second run skips what the first has done."""
+    keyring = Keyring(policy.keys)
+    total = Rekeyed(keyring.ids[0], dry_run)
+    after: str | None = ""
+    while after is not None:
+        async with database.transaction() as transaction:
+            rows = await transaction.fetch("rekey_scan", {"after": after, "key_id": total.key_id, "width": WIDTH})
+            fresh, unreadable = dict[str, Sealed](), 0
+            for row in (row for row in rows if row.sealed is not None):
+                try:
+                    credentials = keyring.open(row.name, row.tenant, row.key_id, row.sealed)
+                    fresh[row.name] = keyring.seal(row.name, row.tenant, credentials)
+                except UnreadableCredentialsError:
+                    unreadable += 1
+            if fresh and not dry_run:
+                sealed = [each.sealed for each in fresh.values()]
+                await transaction.fetch("rekey_write", {"names": list(fresh), "sealed": sealed, "key_id": total.key_id})
+                detail = as_jsonb({"key_id": total.key_id, "endpoints": len(fresh), **({"why": why} if why else {})})
+                entry = {"actor": actor, "verb": "endpoint rekey", "job_id": None, "destination": None}
+                await transaction.fetch("operation", {**entry, "detail": detail})
+        total = replace(
+            total,
+            rekeyed=total.rekeyed + len(fresh),
+            locked=total.locked + sum(row.stale and row.sealed is None for row in rows),
+            unreadable=total.unreadable + unreadable,
+        )
+        after = rows[-1].name if len(rows) == WIDTH else None
+    return total

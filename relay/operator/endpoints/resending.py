@@ -1,0 +1,87 @@
+"""Sends jobs of a tenant's endpoints again, and skips a job that blocks its entity.
+
+A resend is a redrive with `force`. The job keeps its idempotency key, and has `Relay-Redrive: true` if it was delivered
+before, or if later jobs of its entity may have been.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from relay.database.connection.pool import Transaction
+from relay.database.store import lanes
+from relay.database.store.refusals import translated
+from relay.errors import NotFoundError, RelayError
+from relay.operator.endpoints import allowance
+from relay.operator.endpoints.history import EndpointJob, as_time, find_job, position
+from relay.operator.endpoints.scope import Scope
+
+#: How many jobs one bulk resend makes due, and how many dead jobs it scans for them.
+MOST = 500
+WIDTH = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class Resent:
+    """How many jobs were made due. Unless `cursor` is null, a further call with it continues."""
+
+    resent: int
+    cursor: str | None
+
+
+async def resend(scope: Scope, job_id: int) -> EndpointJob:
+    """Makes a dead, delivered, filtered or expired job due again.
+
+    Raises NotFoundError, AllowanceError, or RelayError if the job cannot be sent again.
+    """
+    job = await find_job(scope, job_id)
+    if job.status in {"pending", "blocked", "running"}:
+        raise RelayError(f"the job is {job.status}, so it will be sent without a resend")
+    async with scope.transaction() as transaction:
+        try:
+            await scope.lock(transaction, job.endpoint)
+        except NotFoundError:
+            raise RelayError("the job's endpoint was deleted, so it cannot be sent again") from None
+        if job.topic not in {row.name for row in await transaction.fetch("catalogue", {})}:
+            raise RelayError("the job's topic is no longer in the catalogue, so it cannot be sent again")
+        await allowance.take(scope, transaction, "resend")
+        if not await _redrive(scope, transaction, job.endpoint, [job_id], delivered=True):
+            raise RelayError("the job was skipped or erased, or has just been resent; nothing was changed")
+    return await find_job(scope, job_id)
+
+
+async def resend_dead(scope: Scope, name: str, *, since: datetime | timedelta, cursor: str | None = None) -> Resent:
+    """Makes at most MOST jobs of an endpoint due again that have died since a time, in the order of their ids.
+
+    Raises NotFoundError, InvalidFieldError or AllowanceError.
+    """
+    died_since = await as_time(scope, since)
+    async with scope.transaction() as transaction:
+        await scope.lock(transaction, name)
+        scan = {"name": name, "since": died_since, "after": position(cursor, 0), "width": WIDTH, "most": MOST + 1}
+        [(ids, last_scanned)] = await transaction.fetch("endpoint_dead", {"tenant": scope.tenant, **scan})
+        granted = await allowance.take(scope, transaction, "resend", min(len(ids), MOST)) if ids else 0
+        resent = await _redrive(scope, transaction, name, ids[:granted], delivered=False) if ids else 0
+    following = ids[granted - 1] if granted < len(ids) else last_scanned
+    return Resent(resent, following and str(following))
+
+
+async def skip(scope: Scope, job_id: int) -> EndpointJob:
+    """Discards a job that has failed and blocks its entity, so that the later jobs are sent. It cannot be resent.
+
+    Raises NotFoundError, or RelayError for any other job.
+    """
+    job = await find_job(scope, job_id)
+    if not job.blocks or job.entity_key is None:
+        raise RelayError(f"the job is {job.status}, and only a failed job that blocks its entity can be skipped")
+    which = {"ids": [job_id], "destinations": [job.endpoint], "statuses": ["dead", "pending"]}
+    with translated():
+        async with lanes.locked(scope.database, {(job.endpoint, job.entity_key)}) as transaction:
+            if not await transaction.fetch("discard", {**scope.parameters, **which, "verb": "discard"}):
+                raise RelayError("the job has just been started or finished; nothing was changed")
+    return await find_job(scope, job_id)
+
+
+async def _redrive(scope: Scope, transaction: Transaction, name: str, ids: list[int], *, delivered: bool) -> int:
+    rows = await transaction.fetch("redrive", {**scope.parameters, "ids": ids, "force": True, "delivered": delivered})
+    await transaction.fetch("wake", {"destinations": [name]})
+    return len(rows)

@@ -1,0 +1,103 @@
+"""Sends a test event to an endpoint at once, without a job."""
+
+import json
+import time
+import uuid
+from dataclasses import dataclass
+
+from relay.database.connection.pool import Transaction
+from relay.errors import InvalidFieldError, RelayError
+from relay.http.sender import Sender
+from relay.model.delivery import Answer, Delivered, Job
+from relay.model.destination import Destination
+from relay.model.endpoint import StoredEndpoint
+from relay.operator.endpoints import allowance
+from relay.operator.endpoints.scope import Scope
+from relay.rules.classify import classify
+from relay.rules.endpoint_attempt import concealed
+from relay.rules.endpoint_destination import as_destination
+from relay.rules.redact import credentials, redacted
+from relay.rules.request import headers
+from relay.rules.topics import patterns_of
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """The result of a test event.
+
+    `status` is null without an answer, and `error` if the endpoint accepted the event. `response` has at most the first
+    4 KiB of the answer's body, without the endpoint's credentials.
+    """
+
+    endpoint: str
+    topic: str
+    idempotency_key: str
+    delivered: bool
+    status: int | None
+    duration_s: float
+    error: str | None
+    response: str
+
+
+async def send_test(scope: Scope, name: str, topic: str | None = None) -> Trial:
+    """Sends the catalogue's example of `topic`, by default of the first topic to which the endpoint subscribes.
+
+    The request has the header `Relay-Test: true`. It is sent even if the endpoint is paused or disabled, unless the
+    operator has disabled it. Raises NotFoundError, InvalidFieldError, AllowanceError or RelayError.
+    """
+    async with scope.transaction() as transaction:
+        row = await scope.lock(transaction, name)
+        if row.state == "disabled" and row.state_by == "operator":
+            raise RelayError("the operator has disabled this endpoint, so it gets no test event")
+        if row.fault:
+            raise RelayError(f"the endpoint gets nothing until this is corrected: {row.fault}")
+        job = await _job(transaction, name, topic, row.topics)
+        endpoint = row.into(StoredEndpoint)
+        destination = as_destination(endpoint, scope.credentials(row), None, scope.policy, row.now_epoch_s)
+        await allowance.take(scope, transaction, "test")
+        await scope.record(transaction, "endpoint test", name, topic=job.topic)
+    return await _send(destination, job)
+
+
+async def _job(transaction: Transaction, name: str, topic: str | None, subscribed: list[str]) -> Job:
+    examples = {row.name: row.example for row in await transaction.fetch("catalogue", {})}
+    if topic is None:
+        topic = next((each for each in examples if set(patterns_of(each)) & set(subscribed)), "")
+    if topic not in examples:
+        raise InvalidFieldError("topic", "expected a topic of the catalogue")
+    return Job(
+        id=0,
+        destination=name,
+        topic=topic,
+        entity_key=None,
+        idempotency_key=str(uuid.uuid4()),
+        content_type="application/json",
+        body=(examples[topic] or json.dumps({"type": topic})).encode(),
+        headers={},
+        attempts=1,
+        claims=1,
+    )
+
+
+async def _send(destination: Destination, job: Job) -> Trial:
+    async with Sender() as sender:
+        now_epoch_s, started_s = time.time(), time.monotonic()
+        sent = [*headers(job, destination, int(now_epoch_s)), ("Relay-Test", "true")]
+        result = concealed(await sender.send(destination, sent, job.body))
+        duration_s = time.monotonic() - started_s
+    withheld = list(credentials(destination, result))
+    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld)
+    if isinstance(result, Answer):
+        status, error_class, response = result.status, "status", redacted(result.body, withheld)
+    else:
+        status, error_class, response = None, result.error_class.value, b""
+    return Trial(
+        destination.name,
+        job.topic,
+        job.idempotency_key,
+        delivered=isinstance(outcome, Delivered),
+        status=status,
+        duration_s=duration_s,
+        error=None if isinstance(outcome, Delivered) else f"{error_class}: {outcome.detail}",
+        response=response.decode(errors="replace"),
+    )

@@ -1,0 +1,101 @@
+"""Lists and shows the endpoints of a tenant."""
+
+import contextlib
+import json
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from typing import Any, Literal
+
+from relay.database.row import Row
+from relay.errors import UnreadableCredentialsError
+from relay.model.endpoint import Credentials, EndpointState
+from relay.operator.endpoints import sealing
+from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
+from relay.rules import endpoint_why
+from relay.rules.endpoint_why import EndpointCondition
+
+#: The counts of an endpoint's jobs stop here.
+COUNT_CAP = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """An endpoint, and in `why` one sentence on what its deliveries wait for.
+
+    `url` and `header_names` are null if they are withheld or cannot be decrypted; `origin` is no secret. No jobs were
+    copied for it between `missed_from` and `missed_until`. `waiting` and `dead` count jobs up to 1,000. `blocking_job`
+    is the first dead job that blocks its entity.
+    """
+
+    name: str
+    tenant: str
+    origin: str
+    url: str | None = field(repr=False)
+    header_names: list[str] | None
+    description: str
+    topics: list[str]
+    filter: dict[str, Any] | None
+    on_dead: Literal["block", "skip"]
+    idempotency_key: str | None
+    created_at: datetime
+    state: EndpointState
+    state_since: datetime
+    state_by: Literal["tenant", "operator", "relay"]
+    state_why: str | None
+    fault: str | None
+    failing_since: datetime | None
+    failing_why: str | None
+    missed_from: datetime | None
+    missed_until: datetime | None
+    waiting: int
+    dead: int
+    blocking_job: int | None
+    next_try_at: datetime | None
+    why: str
+
+
+async def list_endpoints(scope: Scope, *, with_url: bool) -> list[Endpoint]:
+    """Returns the endpoints of the tenant, oldest first. Without `with_url` they contain no credential."""
+    return await _read(scope, None, with_url=with_url)
+
+
+async def show(scope: Scope, name: str, *, with_url: bool) -> Endpoint:
+    """Returns one endpoint. Raises NotFoundError."""
+    found = await _read(scope, name, with_url=with_url) if is_name(name) else []
+    if not found:
+        raise no_such_endpoint()
+    return found[0]
+
+
+def withheld(endpoint: Endpoint) -> Endpoint:
+    """Returns the endpoint without its URL and the names of its headers."""
+    return replace(endpoint, url=None, header_names=None)
+
+
+async def _read(scope: Scope, name: str | None, *, with_url: bool) -> list[Endpoint]:
+    statement = ("tenant_endpoints", {"tenant": scope.tenant, "name": name, "cap": COUNT_CAP})
+    [rows] = await scope.database.transact(statement)
+    if with_url and (unsealed := [row.name for row in rows if not row.sealed]):
+        async with scope.transaction() as transaction:
+            await sealing.seal(transaction, scope.keyring, scope.policy, unsealed)
+            rows = await transaction.fetch(*statement)
+    return [_endpoint(scope, row, with_url=with_url) for row in rows]
+
+
+def _endpoint(scope: Scope, row: Row, *, with_url: bool) -> Endpoint:
+    condition = row.into(EndpointCondition)
+    why = endpoint_why.why(condition)
+    credentials: Credentials | None = None
+    if row.key_id is not None and row.key_id not in scope.keyring.ids:
+        why = "the endpoint is encrypted with a key that the relay lacks; its jobs wait until the operator adds it"
+    elif with_url and row.sealed and row.ciphertext is not None:
+        with contextlib.suppress(UnreadableCredentialsError):
+            credentials = scope.keyring.open(row.name, row.tenant, row.key_id, row.ciphertext)
+    return row.into(
+        Endpoint,
+        url=credentials and credentials.url,
+        header_names=credentials and [header for header, _ in credentials.headers],
+        filter=row.filter and json.loads(row.filter),
+        next_try_at=endpoint_why.next_try_at(condition),
+        why=why,
+    )

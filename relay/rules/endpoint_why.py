@@ -1,0 +1,76 @@
+"""Explains in one sentence why the deliveries of an endpoint wait. Its tenant may read it. Times are the database's."""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from relay.model.endpoint import EndpointState
+from relay.rules.times import instant
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointCondition:
+    """What decides whether an endpoint gets requests.
+
+    It is not `sealed` while a change made in SQL waits for a replica. `first_run_at` is the earliest due time of its
+    pending jobs, and `blocking_job` the first dead job that blocks its entity.
+    """
+
+    state: EndpointState
+    state_since: datetime
+    state_by: str
+    state_why: str | None
+    sealed: bool
+    fault: str | None
+    failing_since: datetime | None
+    failing_why: str | None
+    probing: bool
+    probe_at: datetime | None
+    first_run_at: datetime | None
+    blocking_job: int | None
+    now: datetime
+
+
+def next_try_at(endpoint: EndpointCondition) -> datetime | None:
+    """Returns the earliest time of the next request; None if no job is pending, or if a person has to act first."""
+    if endpoint.first_run_at is None or endpoint.state != "active" or endpoint.fault:
+        return None
+    probe_at = endpoint.probe_at if endpoint.probing else None
+    return max(endpoint.first_run_at, probe_at or endpoint.now, endpoint.now)
+
+
+def obstacle(endpoint: EndpointCondition) -> str | None:
+    """Returns what holds back all jobs of the endpoint, as a phrase that follows "the endpoint"; None if nothing."""
+    since, reason = instant(endpoint.state_since), f" ({endpoint.state_why})" if endpoint.state_why else ""
+    if endpoint.state == "paused":
+        return f"was paused at {since}{reason}; its jobs wait until it is resumed"
+    if endpoint.state == "disabled":
+        who = " by the operator" if endpoint.state_by == "operator" else ""
+        until = "the operator enables it" if who else "it is enabled"
+        return f"was disabled{who} at {since}{reason}; it gets no new jobs, and its jobs wait until {until}"
+    if not endpoint.sealed:
+        return "waits for a replica to encrypt its settings"
+    if endpoint.fault:
+        return f"gets nothing until this is corrected: {endpoint.fault}"
+    return _failing(endpoint) if endpoint.probing else None
+
+
+def why(endpoint: EndpointCondition) -> str:
+    """Returns the sentence."""
+    if phrase := obstacle(endpoint):
+        return f"the endpoint {phrase}"
+    if endpoint.failing_since is not None:
+        return f"the endpoint {_failing(endpoint)}"
+    if endpoint.blocking_job is not None:
+        return "a job has failed for good and blocks the later jobs of its entity; resend or skip it"
+    at = next_try_at(endpoint)
+    if at is None:
+        return "nothing waits"
+    return "jobs are due, and are sent in turn" if at <= endpoint.now else f"the next job is due at {instant(at)}"
+
+
+def _failing(endpoint: EndpointCondition) -> str:
+    since = f" since {instant(endpoint.failing_since)}" if endpoint.failing_since else ""
+    reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
+    at = next_try_at(endpoint)
+    when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {instant(at)}"
+    return f"has been failing{since}{reason}; the next try is {when}"

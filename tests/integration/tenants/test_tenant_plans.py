@@ -1,0 +1,67 @@
+"""The statements for one tenant read only the indexes in their headers, and none of another tenant's many jobs."""
+
+import re
+from collections.abc import AsyncIterator
+from contextlib import closing
+from typing import get_args
+
+import psycopg
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.statements import Parameters
+from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
+from tests.integration.database.test_plans import named_indexes
+from tests.support.postgres import Postgres
+
+NAME = "ep." + "0" * 20
+FILTERS = dict.fromkeys(("endpoint", "topic", "entity_key", "status", "idempotency_key", "since", "until"))
+SCAN = {"tenant": "acme", "width": 20, "most": 10}
+IDS = {"tenant": "acme", "ids": [1, 2, 3]}
+CASES: dict[str, Parameters] = {
+    "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
+    "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62},
+    "tenant_jobs_by_id": IDS,
+    "tenant_jobs_delete": IDS,
+    "tenant_jobs_forget": IDS,
+    "tenant_scan": {**SCAN, "after": 5_000},
+    "endpoint_dead": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
+}
+# The table has more than 500 pages.
+MOST = 120
+FILL = """
+INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)
+VALUES ('ep.' || repeat('0', 20), 'acme', 1, '{*}', ''), ('ep.' || repeat('1', 20), 'globex', 1, '{*}', '');
+SET session_replication_role = replica;
+INSERT INTO outbox.job (tenant, destination, entity_key, topic, payload, status, finished_at, holds_lane)
+SELECT e.tenant, e.name, 'order-' || n, 'order.paid', '{}', s.status, CASE WHEN s.status = 'dead' THEN now() END, true
+  FROM outbox.endpoint e, unnest('{dead,pending}'::text[]) AS s (status),
+       generate_series(1, CASE e.tenant WHEN 'acme' THEN 100 ELSE 7000 END) AS n
+ ORDER BY e.tenant;
+ANALYZE outbox.job
+"""
+
+
+@pytest.fixture(scope="module")
+async def planner(postgres: Postgres, template: str) -> AsyncIterator[Planner]:
+    """200 jobs of acme, and after them 14,000 of globex."""
+    dsn = postgres.create_database("tenant_plans", template=template)
+    await migrate(dsn, endpoints=True)
+    with psycopg.connect(dsn, autocommit=True) as connection:
+        connection.execute(FILL)
+    with closing(Planner(dsn)) as planner:
+        yield planner
+
+
+@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("mode", get_args(Mode))
+@pytest.mark.parametrize("statistics", get_args(Statistics))
+def test_each_statement_reads_only_its_indexes_and_few_pages(
+    planner: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    with planner.knowing(statistics):
+        # The first run also reads the catalog, for the functions that it calls.
+        plan = [planner.explain(name, CASES[name], mode, analyze=True) for _ in range(2)][-1]
+    assert not scanned(plan) & {"job", "attempt"}
+    assert {index for index in indexes(plan) if re.match("job_|attempt_", index)} <= named_indexes(name)
+    assert buffers(plan) <= MOST
