@@ -28,6 +28,7 @@ from relay.operator.status import (
 from relay.operator.vacuum import vacuum_holder
 from relay.rules.cooldown import Cooldown
 from relay.rules.marks import DEAD_ROWS
+from relay.slices import slices
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
 from relay.telemetry.tally import Gauge, Tally
@@ -163,14 +164,15 @@ async def _of_jobs(transaction: Transaction, listing: Listing | None) -> list[Ga
     [(registered, compared)] = await transaction.fetch("sample_scope", {})
     cap = cap_of_each(registered)
     rows = await transaction.fetch("status", what_to_count(listing, cap=cap, running=False))
-    status = counted_destinations(rows, listing, cap=cap)
-    names = [each.name for each in status]
+    names, gauges = [row.name for row in rows], list[Gauge]()
+    async for part in slices(rows):
+        gauges += [gauge for each in counted_destinations(part, listing, cap=cap) for gauge in _of_destination(each)]
     some = {**lanes_to_read(names, listing, LANES), "show": None, "cap": BEHIND, "retired": False}
     lanes = [row.into(WaitingLane) for row in await transaction.fetch("lanes", some)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
     disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])
     return [
-        *(gauge for each in status for gauge in _of_destination(each)),
+        *gauges,
         *_of_lanes(lanes),
         *(Gauge("relay.destination.disagreement", name, "", 1.0) for name in disagreeing),
         Gauge("relay.jobs.unrouted", "", "", unrouted),

@@ -6,7 +6,8 @@ from itertools import zip_longest
 from relay.database.connection.pool import Transaction
 from relay.database.store.rows import as_jsonb
 from relay.model.discard import DISCARD_REASONS
-from relay.telemetry.tally import Tally
+from relay.slices import slices
+from relay.telemetry.tally import Counts, Tally
 
 # The columns before `durations`.
 _COUNTS = ("delivered", "failed", *DISCARD_REASONS)
@@ -22,16 +23,20 @@ class TrafficWriter:
 
     async def write(self, transaction: Transaction, backlog: Mapping[str, Mapping[str, int]]) -> None:
         """Adds the counts since the last call, and the `backlog` of each destination. Writes nothing if all are 0."""
-        counts = {
-            name: [each.delivered, sum(each.failed.values()), *each.discarded.values(), *each.attempt_s.counts]
-            for name, each in self._tally.of.items()
-        }
         rows: dict[str, dict[str, object]] = {name: dict(waiting) for name, waiting in backlog.items()}
-        for name, now in counts.items():
-            new = [now - then for now, then in zip_longest(now, self._written.get(name, ()), fillvalue=0)]
-            if any(new):
-                rows.setdefault(name, {}).update(zip(_COUNTS, new, strict=False), durations=new[len(_COUNTS) :])
+        changed: dict[str, list[int]] = {}
+        async for some in slices(self._tally.of):
+            counts = {name: _counted(self._tally.of[name]) for name in some}
+            for name, now in counts.items():
+                if now != self._written.get(name) and any(now):
+                    new = [now - then for now, then in zip_longest(now, self._written.get(name, ()), fillvalue=0)]
+                    rows.setdefault(name, {}).update(zip(_COUNTS, new, strict=False), durations=new[len(_COUNTS) :])
+                    changed[name] = now
         if rows:
             listed = [{"destination": name, **row} for name, row in rows.items()]
             await transaction.fetch("traffic_write", {"rows": as_jsonb(listed)})
-        self._written = counts
+        self._written |= changed
+
+
+def _counted(each: Counts) -> list[int]:
+    return [each.delivered, sum(each.failed.values()), *each.discarded.values(), *each.attempt_s.counts]

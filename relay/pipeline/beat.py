@@ -10,6 +10,7 @@ from relay.database.store.fleet import Fleet
 from relay.model.fleet import Peer
 from relay.pipeline.queue import DestinationQueue
 from relay.rules.shares import BEAT_S, Share, Shares
+from relay.slices import slices
 from relay.telemetry import event
 
 # Bounds the size of the row when thousands of destinations fail. Of further ones, it says only what they are short of.
@@ -54,9 +55,10 @@ class Beat:
 
     async def step(self) -> float:
         """Sends one beat; returns the seconds until the next one."""
+        state = await self._state()
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
-        peers = await self._fleet.beat(self._state(), idle=self._idle())
+        peers = await self._fleet.beat(state, idle=self._idle())
         changed = self._share(self._shares.after_beat(sent_s, peers)) | self._hold(peers) | self._end_waits()
         for name in changed:
             self._on_change(name)
@@ -64,8 +66,11 @@ class Beat:
             self._on_routing_failure()
         if self._fleet.expiring:
             self._on_expiring()
-        outcomes = [queue.outcome(self._reported_s) for queue in self._queues().values()]
-        for name, why in await self._fleet.report([each for each in outcomes if each is not None]):
+        queues = self._queues().values()
+        outcomes = [
+            found async for some in slices(queues) for each in some if (found := each.outcome(self._reported_s))
+        ]
+        for name, why in await self._fleet.report(outcomes):
             event(logging.WARNING, "destination_paused", destination=name, why=why)
         self._reported_s = sent_s
         await self._fingerprint()
@@ -80,11 +85,14 @@ class Beat:
                 event(logging.WARNING, "fingerprints_failed", why=str(error))
             self._fingerprints_failed = True
 
-    def _state(self) -> dict[str, dict[str, object]]:
+    async def _state(self) -> dict[str, dict[str, object]]:
         """What is not normal, by destination. The waits that others have to respect come first."""
-        now_s, now_epoch_s = time.monotonic(), self._clock.epoch_s()
-        states = {name: queue.abnormal(now_s, now_epoch_s) for name, queue in self._queues().items()}
-        abnormal = [(name, state) for name, state in states.items() if state]
+        abnormal: list[tuple[str, dict[str, object]]] = []
+        async for some in slices(self._queues().values()):
+            now_s, now_epoch_s = time.monotonic(), self._clock.epoch_s()
+            abnormal += [
+                (each.destination.name, found) for each in some if (found := each.abnormal(now_s, now_epoch_s))
+            ]
         abnormal.sort(key=lambda each: ("held", "open", "half_open", None).index(each[1].get("breaker")))
         brief = [
             (name, {key: value for key, value in state.items() if key in _BRIEF})

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import logging
 import random
 import secrets
@@ -106,6 +107,8 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
                 schema=comparison.sentence,
                 traces=traces is not None,
             )
+            # With thousands of destinations, a collection that visits all their objects stops deliveries for 0.1 s.
+            gc.freeze()
             await replica.run()
             # This comes first, because closing the connections takes seconds if the database is silent.
             await asyncio.gather(*(each.close() for each in (traces, metrics) if each is not None))

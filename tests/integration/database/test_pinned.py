@@ -4,7 +4,7 @@ import re
 
 from relay.database.statements import SQL
 from tests.integration.cli import test_dead_plans, test_job_cancel_plans, test_job_list
-from tests.integration.database import test_plans
+from tests.integration.database import test_endpoint_plans, test_plans
 from tests.integration.tenants import test_tenant_plans
 
 READS = re.compile(r"\b(?:FROM|JOIN|UPDATE|USING)\s+outbox\.(?:job|attempt|operation)\b")
@@ -16,7 +16,7 @@ def test_every_statement_on_a_growing_table_has_a_plan_test() -> None:
     pinned = {case.statement for case in test_plans.CASES.values()} | set(test_dead_plans.CASES)
     pinned |= {statement for statement, _, _ in test_job_cancel_plans.PLANS.values()}
     pinned |= {statement for statement, _ in test_job_list.PLANS.values()}
-    pinned |= set(test_tenant_plans.CASES)
+    pinned |= set(test_tenant_plans.CASES) | set(test_endpoint_plans.CASES)
     # Its cost grows with the backlog, so it has a test of its own.
     pinned.add("unfinished_ids")
     # It runs once, before a migration that reads the whole table too.
