@@ -46,7 +46,14 @@ async def send_test(
 @json_option
 @async_command
 async def jobs(
-    context: click.Context, *, name: str, since: datetime | timedelta | None, limit: int, as_json: bool, **filters: str
+    context: click.Context,
+    /,
+    *,
+    name: str,
+    since: datetime | timedelta | None,
+    limit: int,
+    as_json: bool,
+    **filters: str,
 ) -> None:
     """List the jobs of an endpoint, newest first. `relay job show` explains one.
 

@@ -68,6 +68,7 @@ def _print(endpoint: Endpoint, *, as_json: bool) -> None:
 @async_command
 async def add(
     context: click.Context,
+    /,
     *,
     tenant: str,
     secret: str | None,
@@ -144,7 +145,7 @@ async def show(context: click.Context, *, name: str, with_url: bool, as_json: bo
 @change_options
 @async_command
 async def change(
-    context: click.Context, *, name: str, no_headers: bool, by: str, why: str | None, as_json: bool, **fields: Any
+    context: click.Context, /, *, name: str, no_headers: bool, by: str, why: str | None, as_json: bool, **fields: Any
 ) -> None:
     """Change an endpoint, also for its waiting jobs. A URL with another host, port or scheme removes the headers.
 
