@@ -7,6 +7,7 @@
 | the walk | all other due jobs: late commits, and backlogs that nobody has     | a step a second, faster if needed   |
 """
 
+import math
 import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Protocol
@@ -74,8 +75,9 @@ class EndpointScout:
         self._seal = seal
         self._write_flag = write_flag
         self._on_chores = on_chores
-        # The endpoints to load, the latest last. The value says whether the walk has found an overdue job.
-        self._wanted: dict[str, bool] = {}
+        # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
+        self._wanted: dict[str, None] = {}
+        self._walked: dict[str, bool] = {}
         self._polled_s = self._long_polled_s = time.monotonic()
         self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
         self._walked_to = FIRST
@@ -90,9 +92,9 @@ class EndpointScout:
             return False
         # Any session can send a NOTIFY with any payload.
         if len(name) == NAME_LENGTH:
-            self._wanted[name] = self._wanted.pop(name, False)
+            self._wanted[name] = self._wanted.pop(name, None)
         if len(self._wanted) > _MOST_WANTED:
-            self._wanted = dict(list(self._wanted.items())[_MOST_WANTED // 2 :])
+            self._wanted = dict.fromkeys(list(self._wanted)[_MOST_WANTED // 2 :])
             self.hurry()
         return True
 
@@ -110,24 +112,31 @@ class EndpointScout:
     async def step(self) -> float:
         """Polls, walks and loads, as far as each is due; returns the seconds until the next step."""
         if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
-            await self._poll()
-        if time.monotonic() >= self._next_walk_s and len(self._wanted) < _AT_ONCE:
+            await self._poll_and_plan()
+        if time.monotonic() >= self._next_walk_s and not self._walked:
             await self._walk()
         room = _AT_ONCE - self._claims.due
         # Waiting for more room gives larger batches.
-        if self._wanted and room >= min(len(self._wanted), _AT_ONCE // 2):
-            await self._load(list(self._wanted)[-room:])
+        if 0 < min(len(self._wanted) + len(self._walked), _AT_ONCE // 2) <= room:
+            await self._load_found(room)
         self._cache.trim()
-        if self._wanted:
+        if self._wanted or self._walked:
             return _NO_ROOM_S
         return max(0.0, min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s) - time.monotonic())
 
-    async def _poll(self) -> None:
+    async def _poll_and_plan(self) -> None:
+        # A call of `poll_in` during the statements counts. If one of them fails, the next poll is due at once.
+        self._next_poll_s, wait_s = math.inf, 0.0
+        try:
+            wait_s = await self._poll()
+        finally:
+            self.poll_in(wait_s)
+
+    async def _poll(self) -> float:
+        """Returns the seconds until the next poll."""
         began_s = time.monotonic()
         is_long = began_s - self._long_polled_s >= _LONG_EVERY_S
         since_s = self._long_polled_s - _LONG_OVERLAP_S if is_long else self._polled_s - _OVERLAP_S
-        # `poll_in` may be called during the statements, and then counts. If one fails, the next poll is due anyway.
-        self._next_poll_s = began_s + self._idle_poll_s
         polled = await self._store.poll(lookback_s=began_s - since_s, limit=_POLLED_JOBS)
         took_s = time.monotonic() - began_s
         self._polled_s, self._long_polled_s = began_s, began_s if is_long else self._long_polled_s
@@ -140,7 +149,7 @@ class EndpointScout:
         more = polled.changed and await self._take_changed()
         probe_in_s = polled.probe_in_s if polled.probe_in_s > 0 else await self._take_probes()
         await self._write_flag(bool(polled.names))
-        self.poll_in(0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s))
+        return 0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s)
 
     def _next_pause_s(self, *, found: bool) -> float:
         """The pause doubles while polls find nothing, unless producers send no NOTIFY."""
@@ -167,8 +176,7 @@ class EndpointScout:
         walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=_AT_ONCE)
         took_s = time.monotonic() - began_s
         overdue = set(walked.overdue)
-        # They go in front, so that the endpoints of new jobs are loaded first.
-        self._wanted = {name: name in overdue for name in walked.due if name not in self._cache} | self._wanted
+        self._walked = {name: name in overdue for name in walked.due if name not in self._cache}
         self._want_all(name for name in overdue if name in self._cache)
         self._walked_to = walked.after
         if walked.after == FIRST:
@@ -176,15 +184,20 @@ class EndpointScout:
         usual_s = max(self._idle_poll_s if self._claims.announced else self._poll_s, self._cooldown.after(took_s))
         self._next_walk_s = time.monotonic() + (_PAUSE_FACTOR * took_s if self._hurried_ends else usual_s)
 
-    async def _load(self, names: Sequence[str], *, probes: int = 0) -> int:
-        # Taken first, since a NOTIFY during the statement asks for a newer look. If it fails, the walk finds them.
-        overdue = {name for name in names if self._wanted.pop(name)}
+    async def _load_found(self, room: int) -> None:
+        """Half of the room is for the latest new jobs and half for the walk, so that neither waits for the other."""
+        # Taken first, since a NOTIFY during the statement needs a newer look. If it fails, the walk finds them.
+        latest = min(len(self._wanted), max(room // 2, room - len(self._walked)))
+        names = [self._wanted.popitem()[0] for _ in range(latest)]
+        walked = dict(self._walked.popitem() for _ in range(min(len(self._walked), room - latest)))
+        if any(map(walked.get, await self._load([*names, *walked]))):
+            self.hurry()
+
+    async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
         loaded = self._cache.add(await self._store.load(names, probes=probes))
         for name in loaded:
             self._claims.wake(name)
-        if not overdue.isdisjoint(loaded):
-            self.hurry()
-        return len(loaded)
+        return loaded
 
     def _want_all(self, names: Iterable[str]) -> None:
         for name in names:
