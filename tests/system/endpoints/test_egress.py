@@ -1,0 +1,212 @@
+"""A tenant's URL reaches no forbidden address, and gets nothing that is meant for the operator's own destinations.
+
+The replicas run behind fence/sitecustomize.py, so even a broken policy would send no packet to a foreign address.
+"""
+
+import asyncio
+import base64
+import contextlib
+import ssl
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+
+import psycopg
+import pytest
+from aiohttp import web
+
+from relay.config.keyring import Keyring
+from relay.local.sandbox import Sandbox
+from relay.model.endpoint import Credentials, SigningSecret
+from tests.support.endpoints import KEY
+from tests.support.postgres import Postgres
+from tests.support.receiver import Arrival, Receiver, accept, status
+from tests.support.replica import SECRET, Installation
+from tests.support.table import value
+from tests.system.endpoints.fenced import Fenced, fenced
+from tests.system.receivers.test_egress import LOOPBACK, NEVER, NOT_AN_ADDRESS
+from tests.unit.http.receiver import Connection, keep_answering, receiving
+from tests.unit.http.test_tls import Authority
+
+REFUSED = {"refused when saved", "egress", "dns"}
+PRIVATE = ["127.0.0.1", "::1", "::ffff:127.0.0.1", "10.0.0.1", "172.16.0.1", "192.168.0.1", "100.64.0.1", "fd12::1"]
+NO_WEBHOOK = [
+    "0.0.0.0",
+    "169.254.169.254",
+    "::ffff:169.254.169.254",
+    "64:ff9b::a9fe:a9fe",
+    "fd00:ec2::254",
+    "224.0.0.1",
+]
+# All that a tenant can be shown of its endpoints and their attempts.
+SHOWN = """
+SELECT concat((SELECT string_agg(concat(e.failing_why, e.fault, e.state_why), ' ')
+                 FROM outbox.endpoint e WHERE e.tenant = ANY (%s)),
+              (SELECT string_agg(concat(a.detail, encode(a.response, 'escape')), ' ')
+                 FROM outbox.attempt a JOIN outbox.job j ON j.id = a.job_id WHERE j.tenant = ANY (%s)))
+"""
+
+
+@dataclass(frozen=True)
+class Servers:
+    """All that the replicas can reach. `certificates` has the client's certificate of each TLS connection."""
+
+    hook: Receiver
+    other: Receiver
+    tls_port: int
+    certificates: list[object]
+    authority: Authority
+
+    @property
+    def ports(self) -> list[int]:
+        return [self.hook.port, self.other.port, self.tls_port]
+
+
+@pytest.fixture(scope="module")
+async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Servers]:
+    authority, certificates = Authority(tmp_path_factory.mktemp("authority")), []
+    context = authority.server("localhost")
+    context.load_verify_locations(authority.file)
+    context.verify_mode = ssl.CERT_OPTIONAL
+
+    async def note(connection: Connection) -> None:
+        certificates.append(connection.writer.get_extra_info("peercert"))
+        await keep_answering(connection)
+
+    async with Receiver() as hook, Receiver() as other, receiving(note, tls=context) as secure:
+        yield Servers(hook, other, secure.port, certificates, authority)
+
+
+@pytest.fixture
+def servers(shared: Servers) -> Servers:
+    """The servers, without the requests of earlier tests."""
+    shared.hook.answer = accept
+    shared.hook.arrivals.clear()
+    shared.other.arrivals.clear()
+    return shared
+
+
+@pytest.fixture(scope="module")
+async def public(
+    sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
+) -> AsyncIterator[Fenced]:
+    """A replica whose `defaults` allow any address, and whose section `endpoints` says nothing of egress."""
+    folder = tmp_path_factory.mktemp("public")
+    installation = Installation(sandbox, folder, postgres.create_database("egress_public", template=template))
+    async with fenced(installation, folder, shared.ports, {}, {"egress": "any"}) as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+async def wide(
+    sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
+) -> AsyncIterator[Fenced]:
+    """A replica whose endpoints may have any address, and whose `defaults` have a proxy and credentials."""
+    folder = tmp_path_factory.mktemp("wide")
+    installation = Installation(sandbox, folder, postgres.create_database("egress_wide", template=template))
+    certificate, key = shared.authority.client()
+    section = {"egress": "any", "tls": {"ca_file": shared.authority.file}}
+    defaults = {
+        "proxy": shared.other.url(""),
+        "headers": {"X-Operator": "of-the-operator"},
+        "tls": {"client_certificate_file": certificate, "client_key_file": key},
+    }
+    installation.environment |= {"HTTP_PROXY": shared.other.url(""), "HTTPS_PROXY": shared.other.url("")}
+    async with fenced(installation, folder, shared.ports, section, defaults) as found:
+        yield found
+
+
+async def outcomes_of_hosts(replica: Fenced, hosts: Sequence[str], port: int) -> dict[str, str]:
+    """Each host gets a tenant of that name, unless `add_endpoint` refuses it."""
+    added = []
+    for host in hosts:
+        with contextlib.suppress(psycopg.errors.CheckViolation):
+            await replica.add(host, f"http://{host}:{port}/hook")
+            added.append(host)
+    assert len(added) > len(hosts) / 2
+    return await replica.send(*added)
+
+
+async def assert_rebinding_is_refused(replica: Fenced, servers: Servers, before: str, addresses: list[str]) -> None:
+    names = {f"name-{number}.test": [address] for number, address in enumerate(addresses)} | {"all.test": addresses}
+    replica.answer(dict.fromkeys(names, (before,)))
+    for name in names:
+        await replica.add(name, f"http://{name}:{servers.hook.port}/hook")
+    await replica.sealed()
+    replica.answer(names)
+    assert await replica.send(*names) == dict.fromkeys(names, "egress")
+    assert (replica.stopped(), servers.hook.arrivals) == ([], [])
+    shown = await value(replica.connection, SHOWN, list(names), list(names))
+    assert "may not be sent" in shown
+    assert [address for address in addresses if address in shown] == []
+
+
+async def test_no_notation_of_a_forbidden_address_is_connected_to(public: Fenced, servers: Servers) -> None:
+    outcomes = await outcomes_of_hosts(public, [*LOOPBACK, *NEVER, *NOT_AN_ADDRESS], servers.hook.port)
+    assert {host: outcome for host, outcome in outcomes.items() if outcome not in REFUSED} == {}
+    assert outcomes["localhost"] == "egress"
+    assert (public.stopped(), servers.hook.arrivals) == ([], [])
+
+
+async def test_no_policy_allows_an_address_that_cannot_be_a_webhook(wide: Fenced, servers: Servers) -> None:
+    outcomes = await outcomes_of_hosts(wide, NEVER, servers.hook.port)
+    assert set(outcomes.values()) == {"refused when saved"}
+    assert (wide.stopped(), servers.hook.arrivals) == ([], [])
+
+
+async def test_a_name_that_has_become_private_since_it_was_saved_is_refused(public: Fenced, servers: Servers) -> None:
+    await assert_rebinding_is_refused(public, servers, "2000::1", [*PRIVATE, *NO_WEBHOOK])
+
+
+async def test_no_policy_allows_a_name_that_has_moved_to_a_metadata_address(wide: Fenced, servers: Servers) -> None:
+    await assert_rebinding_is_refused(wide, servers, "127.0.0.1", NO_WEBHOOK)
+
+
+async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: Fenced, servers: Servers) -> None:
+    async def slowly_and_close(_arrival: Arrival) -> web.StreamResponse:
+        # The replica keeps a name's addresses for some seconds, which need not be filled with requests.
+        await asyncio.sleep(0.5)
+        response = web.Response(status=204)
+        response.force_close()
+        return response
+
+    servers.hook.answer = slowly_and_close
+    wide.answer({"moving.test": ["127.0.0.1"]})
+    await wide.add("moving", f"http://moving.test:{servers.hook.port}/hook")
+    assert await wide.send("moving") == {"moving": "done"}
+    wide.answer({"moving.test": ["0.0.0.0"]})
+    async with asyncio.timeout(60):
+        while (outcome := await wide.send("moving")) == {"moving": "done"}:
+            pass
+    assert (outcome, wide.stopped()) == ({"moving": "egress"}, [])
+
+
+async def test_an_address_that_was_saved_under_a_wider_policy_is_refused(public: Fenced, servers: Servers) -> None:
+    name, credentials = "ep." + "0" * 20, Credentials(servers.hook.url(), (), (SigningSecret(SECRET),))
+    sealed = Keyring([base64.b64decode(KEY)]).seal(name, "earlier", credentials)
+    insert = """INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin, key_id, sealed)
+                VALUES (%s, 'earlier', 1, '{*}', %s, %s, %s)"""
+    await public.connection.execute(insert, (name, servers.hook.url(""), *sealed))
+    assert await public.send("earlier") == {"earlier": "egress"}
+    assert servers.hook.arrivals == []
+
+
+async def test_an_endpoint_gets_neither_the_proxy_nor_the_headers_of_defaults(wide: Fenced, servers: Servers) -> None:
+    await wide.add("direct", servers.hook.url())
+    assert await wide.send("direct") == {"direct": "done"}
+    [arrival] = servers.hook.arrivals
+    assert "X-Operator" not in arrival.headers
+    assert servers.other.arrivals == []
+
+
+async def test_an_endpoint_is_not_shown_the_client_certificate_of_defaults(wide: Fenced, servers: Servers) -> None:
+    await wide.add("secure", f"https://localhost:{servers.tls_port}/hook")
+    assert await wide.send("secure") == {"secure": "done"}
+    assert servers.certificates == [None]
+
+
+@pytest.mark.parametrize("code", [301, 302, 303, 307, 308])
+async def test_a_redirect_is_not_followed(wide: Fenced, servers: Servers, code: int) -> None:
+    servers.hook.answer = status(code, Location=servers.other.url())
+    await wide.add(str(code), servers.hook.url())
+    assert await wide.send(str(code)) != {str(code): "done"}
+    assert (len(servers.hook.arrivals), servers.other.arrivals) == (1, [])

@@ -1,0 +1,156 @@
+"""Signing secrets and encryption keys change while jobs flow, and a missing key costs no job."""
+
+import base64
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from psycopg import AsyncConnection
+from standardwebhooks import Webhook
+
+from relay.config.keyring import Keyring
+from relay.local.sandbox import Sandbox
+from relay.model.endpoint import Credentials, SigningSecret
+from relay.operator.endpoints.rekey import WIDTH
+from tests.conftest import Connection
+from tests.support.command import start_relay
+from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.support.table import rows, until, value
+from tests.system.endpoints.tenants import SECRET, add, ends, insert, numbers
+from tests.system.endpoints.traffic import Traffic, flowing
+
+OLD, NEW = {"env": "ENDPOINT_KEY"}, {"env": "OTHER_KEY"}
+OLD_KEYRING = Keyring([base64.b64decode(KEY)])
+MORE = 20
+# The last endpoint is in the second transaction of a rekey, which has to wait for the test's lock.
+STUMBLE = f"""
+CREATE FUNCTION stumble() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
+    AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+CREATE TRIGGER stumble AFTER UPDATE OF key_id ON outbox.endpoint
+    FOR EACH ROW WHEN (NEW.tenant = '{WIDTH + MORE - 1}') EXECUTE FUNCTION stumble();
+SELECT pg_advisory_lock(1);
+"""
+STUMBLED = "SELECT pid FROM pg_stat_activity WHERE datname = current_catalog AND wait_event = 'advisory'"
+WITH_KEY = "SELECT count(*) FROM outbox.endpoint WHERE key_id = %s"
+
+
+async def rotate(installation: Installation, name: str) -> str:
+    done = await installation.command("endpoint", "rotate", name)
+    assert done.code == 0, done.error
+    return done.output.strip()
+
+
+async def test_no_verification_fails_while_the_secret_is_rotated(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    await enable(installation)
+    name, traffic = await add(connection, "acme", receiver.url()), Traffic(receiver)
+    await installation.start_two()
+    async with flowing(installation.dsn, traffic, ["acme"]):
+        for _ in range(2):
+            await traffic.passes(20)
+            secret = await rotate(installation, name)
+            assert secret != traffic.secret
+            # The customer needs some time to deploy it.
+            await traffic.passes(20)
+            traffic.secret = secret
+        await traffic.passes(20)
+    assert traffic.unverified == []
+
+
+async def test_the_former_secret_stops_signing_after_the_overlap(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    await enable(installation, {"rotation_overlap_s": 0.5})
+    name, traffic = await add(connection, "acme", receiver.url()), Traffic(receiver)
+    await installation.start()
+    async with flowing(installation.dsn, traffic, ["acme"]):
+        await traffic.passes(1)
+        secret = await rotate(installation, name)
+        await receiver.wait_until(lambda _: bool(traffic.unverified), 60)
+        await traffic.passes(1)
+    last = max(receiver.arrivals, key=lambda each: numbers([each]))
+    assert len(last.headers["webhook-signature"].split()) == 1
+    Webhook(secret).verify(last.body, dict(last.headers))
+
+
+@pytest.fixture
+async def own(sandbox: Sandbox, postgres: Postgres, template: str, tmp_path: Path) -> AsyncIterator[Installation]:
+    """An installation with a database in which a test may create a trigger."""
+    installation = Installation(sandbox, tmp_path, postgres.create_database("endpoint_rekey", template=template))
+    yield installation
+    await installation.close()
+
+
+async def seed(connection: Connection, receiver: Receiver, number: int) -> list[str]:
+    """Adds endpoints under the old key, whose names are in the order of their tenants. Returns these."""
+    credentials = Credentials(receiver.url(), (), (SigningSecret(SECRET),))
+    columns = "name, tenant, slot, topics, origin, key_id, sealed"
+    async with connection.cursor().copy(f"COPY outbox.endpoint ({columns}) FROM STDIN") as copy:
+        for each in range(number):
+            row = f"ep.{each:020}", str(each)
+            await copy.write_row((*row, 1, "{*}", receiver.url(""), *OLD_KEYRING.seal(*row, credentials)))
+    return [str(each) for each in range(number)]
+
+
+async def test_a_rekey_that_is_killed_and_run_again_disturbs_no_delivery(
+    own: Installation, receiver: Receiver, tmp_path: Path
+) -> None:
+    await enable(own, {"keys": [NEW, OLD]})
+    traffic, [old_key] = Traffic(receiver), OLD_KEYRING.ids
+    async with await AsyncConnection.connect(own.dsn, autocommit=True) as connection:
+        tenants = await seed(connection, receiver, WIDTH + MORE)
+        # Every other job is for an endpoint of the second transaction.
+        mixed = [tenant for number in range(WIDTH) for tenant in (tenants[number], tenants[WIDTH + number % MORE])]
+        await connection.execute(STUMBLE)
+        replica = await own.start()
+        async with flowing(own.dsn, traffic, mixed):
+            await traffic.passes(10)
+            rekey = await start_relay(("endpoint", "rekey"), own.environment, tmp_path)
+            await until(connection, f"SELECT EXISTS ({STUMBLED})")
+            backend = await value(connection, STUMBLED)
+            await traffic.passes(10)
+            rekey.process.kill()
+            assert (await rekey.ended())[0] != 0
+            await connection.execute("SELECT pg_advisory_unlock(1)")
+            await until(connection, "SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE pid = %s)", backend)
+            assert await value(connection, WITH_KEY, old_key) == MORE
+            await traffic.passes(10)
+
+            again = await own.command("endpoint", "rekey")
+            assert (again.code, again.output.split()[0]) == (0, str(MORE)), again.error
+            assert await value(connection, WITH_KEY, old_key) == 0
+
+            assert await replica.stop() == 0
+            own.configure({}, endpoints={**SECTION, "keys": [NEW]})
+            await own.start()
+            await traffic.passes(2 * MORE)
+        assert (traffic.unverified, len(receiver.arrivals)) == ([], traffic.inserted)
+        assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 0
+
+
+async def test_a_replica_that_lacks_a_key_sends_nothing_charges_nothing_and_says_so(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    await enable(installation, {"keys": [NEW], "disable_after_s": 0.001, "failing_after_s": 0.001})
+    [tenant] = await seed(connection, receiver, 1)
+    job = await insert(connection, tenant)
+    lacking = await installation.start()
+    said = await lacking.event("endpoint_unusable")
+    assert f"the key {OLD_KEYRING.ids[0]}, which is not in endpoints.keys" in said["why"]
+    await add(connection, "other", receiver.url("/other"))
+    await ends(connection, await insert(connection, "other"), "done")
+    assert await lacking.stop() == 0
+
+    assert [each.path for each in receiver.arrivals] == ["/other"]
+    assert await rows(connection, "SELECT status, attempts FROM outbox.job WHERE id = %s", job) == [("pending", 0)]
+    health = "SELECT state, failures, failing FROM outbox.endpoint WHERE tenant = %s"
+    assert await rows(connection, health, tenant) == [("active", 0, False)]
+
+    installation.configure({}, endpoints={**SECTION, "keys": [NEW, OLD]})
+    await installation.start()
+    await ends(connection, job, "done")
+    assert receiver.arrivals[-1].headers["Relay-Attempt"] == "1"

@@ -1,0 +1,62 @@
+"""A steady flow of jobs, whose receiver verifies each request with the official library of Standard Webhooks."""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+from itertools import cycle
+
+from aiohttp import web
+from psycopg import AsyncConnection
+from standardwebhooks import Webhook, WebhookVerificationError
+
+from tests.support.receiver import Arrival, Receiver
+from tests.support.table import PATIENCE_S
+from tests.system.endpoints.tenants import SECRET, insert, numbers
+
+_IN_FLIGHT = 8
+
+
+@dataclass
+class Traffic:
+    """`secret` is the only one that the receiver knows. `unverified` has the jobs whose signature it has refused."""
+
+    receiver: Receiver
+    secret: str = SECRET
+    inserted: int = 0
+    unverified: list[int] = field(default_factory=list)
+
+    async def verify(self, arrival: Arrival) -> web.StreamResponse:
+        try:
+            Webhook(self.secret).verify(arrival.body, dict(arrival.headers))
+        except WebhookVerificationError:
+            self.unverified.append(json.loads(arrival.body)["n"])
+        return web.Response(status=204)
+
+    async def passes(self, more: int = 0) -> None:
+        """Waits until all jobs so far, and so many more, have arrived."""
+        wanted = set(range(self.inserted + more))
+        await self.receiver.wait_until(lambda arrivals: wanted <= set(numbers(arrivals)), PATIENCE_S)
+
+
+@contextlib.asynccontextmanager
+async def flowing(dsn: str, traffic: Traffic, tenants: Sequence[str]) -> AsyncIterator[None]:
+    """Inserts jobs for the tenants in turn, as fast as they arrive. At the end all have arrived."""
+    receiver, stopping = traffic.receiver, False
+    receiver.answer = traffic.verify
+
+    async def produce() -> None:
+        async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+            for tenant in cycle(tenants):
+                if stopping:
+                    return
+                traffic.inserted += 1
+                await insert(connection, tenant, traffic.inserted - 1, entity=f"order-{traffic.inserted % 5}")
+                await receiver.wait_until(lambda arrivals: traffic.inserted - len(arrivals) < _IN_FLIGHT, PATIENCE_S)
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(produce())
+        yield
+        stopping = True
+    await traffic.passes()
