@@ -1,6 +1,7 @@
 """Turns settings into the plain values that the relay uses: secrets, headers and certificates are read and checked."""
 
 import hashlib
+import itertools
 import json
 from pathlib import Path
 
@@ -81,7 +82,11 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
 
 def resolve_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[model.Role, str]:
     """Return the tokens of the dashboard and the API that are set, by role; adds a problem for each unusable one."""
-    secrets: dict[model.Role, Secret | None] = {"admin": web.admin_token, "viewer": web.viewer_token}
+    secrets: dict[model.Role, Secret | None] = {
+        "admin": web.admin_token,
+        "viewer": web.viewer_token,
+        "endpoints": web.endpoints_token,
+    }
     tokens: dict[model.Role, str] = {}
     for role, secret in secrets.items():
         if secret is None:
@@ -95,8 +100,9 @@ def resolve_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[model.Ro
         if len(tokens[role]) < _SHORTEST_TOKEN or not tokens[role].isascii() or not tokens[role].isprintable():
             text = f"expected at least {_SHORTEST_TOKEN} visible ASCII characters, from `openssl rand -hex 24`"
             problems.append(KeyProblem(path, f"{secret.origin}: {text}"))
-    if len(set(tokens.values())) < len(tokens):
-        problems.append(KeyProblem(("web", "viewer_token"), "is the same as {other}", ("web", "admin_token")))
+    for first, second in itertools.combinations(tokens, 2):
+        if tokens[first] == tokens[second]:
+            problems.append(KeyProblem(("web", f"{second}_token"), "is the same as {other}", ("web", f"{first}_token")))
     return tokens
 
 

@@ -149,6 +149,9 @@ class WebSection(Section):
     possible."""
     viewer_token: Token | None = None
     """Token for read access to the dashboard and the API. Default: only `admin_token` gives access."""
+    endpoints_token: Token | None = None
+    """Token with which an application manages its tenants' endpoints through the API. It opens no other route, and not
+    the dashboard."""
     admin_path: _UrlPath = "/admin"
     """Path of the dashboard as browsers see it behind a reverse proxy, such as `/relay/admin`. Links, redirects and the
     cookie use it. Requests are accepted below this path and below `/admin`, so the proxy may pass on either."""

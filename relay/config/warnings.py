@@ -89,6 +89,10 @@ def _short_lease(settings: Settings) -> Iterator[str]:
 def _no_server(settings: Settings) -> Iterator[str]:
     if settings.web.port == 0 and (settings.web.admin_token or settings.web.viewer_token):
         yield "web.admin_token or web.viewer_token is set, but web.port is 0, so there is no dashboard; set web.port"
+    if settings.web.endpoints_token and settings.web.port == 0:
+        yield "web.endpoints_token is set, but web.port is 0, so there is no API; set web.port"
+    if settings.web.endpoints_token and not settings.endpoints.is_present:
+        yield "web.endpoints_token is set, but the section endpoints is missing, so the API refuses all that it opens"
 
 
 def overlaps(destinations: Mapping[str, DestinationSettings]) -> Iterator[str]:

@@ -7,7 +7,7 @@ from typing import Literal
 from relay.model.filter import Filter
 
 OnDead = Literal["block", "skip"]
-Role = Literal["viewer", "admin"]
+Role = Literal["viewer", "admin", "endpoints"]
 KeyForm = Literal["plain", "structured"]
 AuthStyle = Literal["header", "header_unencoded", "body"]
 Revealed = Literal["trace_context", "headers", "sequence"]

@@ -200,6 +200,7 @@ async def _dashboard(replica: Replica, settings: Settings, locked_by: str) -> As
             destinations=replica.destinations,
             local=local,
             viewer_payloads=web.viewer_payloads,
+            endpoints=settings.resolved_endpoints(),
         )
         yield routes(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)
 

@@ -79,7 +79,7 @@ def actor(role: Role | None, name: str, user: str | None = None) -> str:
 
 
 def may(role: Role | None, wanted: Role) -> bool:
-    """Whether `role` includes `wanted`. The admin role includes the viewer role."""
+    """Whether `role` includes `wanted`. The admin role includes the others."""
     return role in ("admin", wanted)
 
 
@@ -91,7 +91,9 @@ class Access:
 
     def __init__(self, tokens: Mapping[Role, str], now_s: Callable[[], float] = time.time) -> None:
         self._tokens = {role: token.encode() for role, token in tokens.items()}
-        text = json.dumps(sorted(tokens.items())).encode()
+        # The token for endpoints starts no session, so changing it ends none.
+        self._with_sessions = {role: token for role, token in tokens.items() if role != "endpoints"}
+        text = json.dumps(sorted(self._with_sessions.items())).encode()
         self._key = hmac.digest(text, b"outbox-relay session", hashlib.sha256)
         self._now_s = now_s
 
@@ -110,10 +112,12 @@ class Access:
     def session(self, cookie: str) -> Session | None:
         """Returns the session of a cookie; None if the signature is wrong or the session has expired."""
         content, signature = (_bytes(part) for part in (*cookie.split("."), "", "")[:2])
-        if not hmac.compare_digest(self._sign(b"cookie", content), signature):
+        if not self._with_sessions or not hmac.compare_digest(self._sign(b"cookie", content), signature):
             return None
         session = Session(*json.loads(content))
-        return session if session.expires_s > self._now_s() else None
+        # Whoever has all tokens can compute the key, and must not get a role that has no token.
+        is_possible = session.role is None or session.role in self._with_sessions
+        return session if is_possible and session.expires_s > self._now_s() else None
 
     def form_token(self, session: Session) -> str:
         """Returns the CSRF token of the session's forms. Other sites can neither read nor compute it."""

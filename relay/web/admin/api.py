@@ -130,7 +130,6 @@ def routes(service: AdminService, guard: Guard) -> list[Route]:
     """Returns the routes of this module, below /admin/api. openapi.yaml has the query parameters of each."""
     api, paths = Api(service, guard.base), outline()["paths"]
     reads = {
-        "/openapi.json": api.openapi,
         "/v1/status": api.status,
         "/v1/traffic": api.traffic,
         "/v1/dead": api.dead,
@@ -148,6 +147,7 @@ def routes(service: AdminService, guard: Guard) -> list[Route]:
         return [each["name"] for each in paths[path]["get"].get("parameters", ()) if each["in"] == "query"]
 
     return [
+        Route("/openapi.json", guard.api(api.openapi, "viewer", also="endpoints"), methods=["GET"]),
         *(Route(path, guard.api(handler, "viewer", query(path)), methods=["GET"]) for path, handler in reads.items()),
         *(Route(path, guard.api(change(handler), "admin"), methods=["POST"]) for path, handler in changes.items()),
     ]

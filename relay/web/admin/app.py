@@ -13,6 +13,7 @@ from starlette.routing import BaseRoute, Mount
 from relay.model.destination import Role
 from relay.web.admin import api, changes, destinations, login, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
+from relay.web.admin.endpoints import api as endpoints_api
 from relay.web.admin.guard import Guard, SafeHeaders
 from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
@@ -46,6 +47,7 @@ def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, ba
                     *api.routes(service, api_guard),
                     *destinations.api_routes(service, api_guard),
                     *replays.api_routes(service, api_guard),
+                    *endpoints_api.routes(service, api_guard),
                 ],
             ),
             *login.routes(guard, templating),

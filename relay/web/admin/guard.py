@@ -13,7 +13,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from relay.database.connection.faults import ERRORS
-from relay.errors import RelayError
+from relay.errors import InvalidFieldError, NotFoundError, RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
 from relay.web.admin.access import Access, Guesses, Session, SignOn, may
@@ -23,6 +23,11 @@ COOKIE = "relay_session"
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
 _LARGEST_BODY = 65_536
 _MOST_FIELDS = 100
+_STATUSES: dict[type[RelayError], int] = {InvalidFieldError: 400, NotFoundError: 404}
+_FORBIDDEN = {
+    "viewer": "the viewer token is read-only",
+    "endpoints": "the token for endpoints opens only /v1/tenants and /v1/topics",
+}
 
 _HEADERS = {
     "Content-Security-Policy": (
@@ -109,8 +114,8 @@ class Guard:
         """Wraps a page that needs no login."""
         return self._answer_errors(handler)
 
-    def api(self, handler: ApiHandler, role: Role, query: Collection[str] = ()) -> Endpoint:
-        """Wraps an API handler that needs a bearer token with `role`. `query` names its query parameters."""
+    def api(self, handler: ApiHandler, role: Role, query: Collection[str] = (), also: Role | None = None) -> Endpoint:
+        """Wraps an API handler that needs a bearer token with `role`, or `also`. `query` names its query parameters."""
 
         async def answer(request: Request) -> Response:
             scheme, _, token = request.headers.get("authorization", "").partition(" ")
@@ -119,8 +124,8 @@ class Guard:
             found = self.role(request, token.strip())
             if found is None:
                 raise HTTPException(401, "this token is not valid", {"WWW-Authenticate": "Bearer"})
-            if not may(found, role):
-                raise HTTPException(403, "the viewer token is read-only")
+            if not may(found, role) and found != also:
+                raise HTTPException(403, _FORBIDDEN[found])
             refuse_misspelt(request.query_params, query)
             request.state.user = self._user(request)
             return await handler(request, found)
@@ -178,7 +183,7 @@ class Guard:
             except HTTPException as refusal:
                 return self.refuse(request, refusal)
             except RelayError as error:
-                return self._explain(request, 409, str(error))
+                return self._explain(request, _STATUSES.get(type(error), 409), str(error))
             except ERRORS as error:
                 text = " ".join(str(error).split())
                 return self._explain(request, 503, f"the database cannot be used: {text}")
@@ -202,7 +207,7 @@ async def body(request: Request) -> bytes:
         async for piece in request.stream():
             data += piece
             if len(data) > _LARGEST_BODY:
-                raise HTTPException(413, f"more than {_LARGEST_BODY} bytes")
+                raise HTTPException(413, f"body: more than {_LARGEST_BODY} bytes")
     except ClientDisconnect:
         raise HTTPException(400, "the connection closed before the end of the body") from None
     return data

@@ -44,8 +44,8 @@ class Login:
         given = await self._guard.form(request, before)
         wanted = _redirect_target(given.get("next", ""), self._guard.base)
         role = self._guard.role(request, given.get("token", ""))
-        if role is None:
-            fault = "This token is not valid."
+        if role in {None, "endpoints"}:
+            fault = "This token is not valid." if role is None else "This token is only for the API."
             return self._templating.page(before, "login.html", 403, wanted=wanted, fault=fault)
         _, cookie = self._guard.access.start(role, readable_name(given.get("name", "")))
         return self._with_cookie(RedirectResponse(wanted, 303), request, cookie)

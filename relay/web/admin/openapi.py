@@ -11,6 +11,13 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
 from relay.config.yaml_parser import LOADER
 from relay.operator.audit import Operation
+from relay.operator.endpoints.changes import Added, Deleted
+from relay.operator.endpoints.erasure import ErasedTenant
+from relay.operator.endpoints.history import EndpointJobDetails, EndpointJobPage
+from relay.operator.endpoints.oversight import FoundEndpoints
+from relay.operator.endpoints.resending import Resent
+from relay.operator.endpoints.rotation import CurrentSecret
+from relay.operator.endpoints.trial import Trial
 from relay.operator.jobs import Cancelled
 from relay.operator.listing import JobPage
 from relay.operator.ping import Pinged, PingRequest
@@ -39,6 +46,7 @@ _TYPES = (
     Report,
     Routed,
     Step,
+    *(Added, CurrentSecret, Deleted, EndpointJobDetails, EndpointJobPage, ErasedTenant, FoundEndpoints, Resent, Trial),
 )
 _SCHEMA = "#/components/schemas/{model}"
 
@@ -65,8 +73,19 @@ class _Schemas(GenerateJsonSchema):
 
 
 def outline() -> dict[str, Any]:
-    """Returns openapi.yaml, which has the paths and their parameters."""
-    text = (files("relay.web.admin") / "openapi.yaml").read_text("utf-8")
+    """Returns openapi.yaml with the paths of endpoints.yaml. They have the paths and their parameters."""
+    found = _read("openapi.yaml")
+    found["paths"] |= endpoint_paths()
+    return found
+
+
+def endpoint_paths() -> dict[str, Any]:
+    """Returns the paths of endpoints.yaml."""
+    return cast("dict[str, Any]", _read("endpoints.yaml")["paths"])
+
+
+def _read(name: str) -> dict[str, Any]:
+    text = (files("relay.web.admin") / name).read_text("utf-8")
     return cast("dict[str, Any]", yaml.load(text, LOADER))  # noqa: S506 - it is one of the safe loaders
 
 
@@ -86,7 +105,7 @@ def document() -> dict[str, Any]:
     for item in found["paths"].values():
         for method, operation in item.items():
             returns, takes = operation.pop("returns"), operation.pop("takes", None)
-            operation["tags"] = ["read" if method == "get" else "change"]
+            operation.setdefault("tags", ["read" if method == "get" else "change"])
             operation["responses"] = {
                 "200": {
                     "description": "The result.",

@@ -7,8 +7,8 @@ info:
   version: v1
   summary: The data and operations of the dashboard, for programs.
   description: >-
-    Disabled unless `web.admin_token` or `web.viewer_token` is set. Counts stop at `cap`: a count of `cap` means "or
-    more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all replicas unless described as
+    Disabled unless `web.admin_token`, `web.viewer_token` or `web.endpoints_token` is set. Counts stop at `cap`: a count
+    of `cap` means "or more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all replicas unless described as
     those of the answering replica. Unknown query parameters are ignored, and of a repeated one the last counts. These
     are refused with 400, unless the name begins with `_`: a misspelling of a known parameter; a field that limits a
     change, such as `dry_run`, in the query instead of the body; and any parameter of a change that names neither `ids`
@@ -19,8 +19,13 @@ servers:
 security:
   - token: []
 tags:
-  - {name: read, description: Needs either token.}
+  - {name: read, description: Needs the admin token or the viewer token.}
   - {name: change, description: Needs the admin token. Every change is recorded in the audit log.}
+  - name: tenants
+    description: >-
+      For the application that owns the tenants. Needs the token for endpoints, or the admin token. The viewer token may
+      read, and sees no secret and only the origin of a URL. An endpoint or a job of another tenant is not found. Every
+      change is recorded in the audit log, and refuses query parameters and unknown fields.
 
 paths:
   /openapi.json:
@@ -346,16 +351,19 @@ adds:
 
 components:
   securitySchemes:
-    token: {type: http, scheme: bearer, description: 'The admin token; the viewer token is read-only.'}
+    token: {type: http, scheme: bearer, description: 'The admin token, the read-only viewer token, or the token for endpoints.'}
   responses:
     Refused:
       description: >-
-        400 for an invalid request, including misspelt parameters; 401 without a valid token; 403 for a change with the
-        viewer token; 404 for a job that does not exist; 409 if the state of the outbox does not allow the operation;
-        429 after too many wrong tokens; 503 while the database is unreachable.
+        400 for an invalid request, including misspelt parameters; 401 without a valid token; 403 for a token that does
+        not open the route; 404 for a job or an endpoint that does not exist; 409 if the state of the outbox does not
+        allow the operation; 413 for a body over 64 KiB; 429 after too many wrong tokens, or tests or resends of a
+        tenant; 503 while the database is unreachable.
       content:
         application/json:
           schema:
             type: object
             required: [error]
-            properties: {error: {type: string, description: A message for people.}}
+            properties:
+              error: {type: string, description: A message for people.}
+              field: {type: string, description: 'The invalid field or parameter, on the routes for endpoints.'}

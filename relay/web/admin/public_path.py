@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
-from starlette.routing import BaseRoute, Mount, Route
+from starlette.routing import BaseRoute, Match, Mount, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 ADMIN_PATH = "/admin"
@@ -22,7 +22,19 @@ def below_both_paths(application: ASGIApp, base: str) -> list[BaseRoute]:
 
     # `base` comes first, since it may be below /admin.
     paths = dict.fromkeys((base, ADMIN_PATH))
-    return [route for path in paths for route in (Route(path, add_slash), Mount(path, application))]
+    return [route for path in paths for route in (Route(path, add_slash), _Mount(path, application))]
+
+
+class _Mount(Mount):
+    """Leaves a path that names a tenant percent-encoded, since a tenant may contain a slash or a line break."""
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        """Implements the interface of starlette."""
+        if not scope["path"].startswith(f"{self.path}/api/v1/tenants/"):
+            return super().matches(scope)
+        encoded = {"path": scope["raw_path"].decode("latin-1")}
+        match, below = super().matches({**scope, **encoded})
+        return match, {**below, **encoded}
 
 
 class PublicPath:

@@ -8,6 +8,7 @@ from starlette.exceptions import HTTPException
 
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, Role
+from relay.model.endpoint import EndpointPolicy
 from relay.operator.audit import Operation, audit_log
 from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
@@ -27,6 +28,7 @@ from relay.operator.tail import EndedAttempt, newest
 from relay.operator.traffic import Step, traffic
 from relay.operator.vacuum import VacuumHolder
 from relay.rules.redrive import JobSummary, Report
+from relay.web.admin.endpoints.tenants import Tenants
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import DUE, chosen, selection
 
@@ -85,7 +87,7 @@ class AdminService:
     """Reads and changes the outbox for the dashboard and the API.
 
     `destinations` are the configured ones by name. Without `viewer_payloads`, viewers see no payloads, headers
-    and responses.
+    and responses. `endpoints` is None without that section of the configuration.
     """
 
     def __init__(
@@ -96,7 +98,9 @@ class AdminService:
         destinations: Mapping[str, Destination],
         local: LocalState,
         viewer_payloads: bool = True,
+        endpoints: EndpointPolicy | None = None,
     ) -> None:
+        self.tenants = Tenants(database, endpoints)
         self._viewer_payloads = viewer_payloads
         self.replica = replica
         self.local = local
@@ -140,7 +144,7 @@ class AdminService:
         self, filters: Mapping[str, str], role: Role | None, *, after: IndexPosition | None, most: int
     ) -> JobPage:
         """Returns some of the jobs that match the filters in JOB_FILTERS."""
-        if "payload" in filters and not self._shows_payloads(role):
+        if "payload" in filters and not self.shows_payloads(role):
             raise HTTPException(403, "the viewer token does not show payloads")
         if "payload" in filters and "since" not in filters:
             raise HTTPException(400, "payload: give a time range with since")
@@ -189,7 +193,7 @@ class AdminService:
         if not found:
             raise HTTPException(404, f"there is no job {job_id}; retention deletes finished jobs")
         budgets = {name: each.retry.max_attempts for name, each in self._destinations.items()}
-        content = self._shows_payloads(role)
+        content = self.shows_payloads(role)
         [details] = await self._jobs().show(str(job_id), by_key=False, budgets=budgets, content=content)
         if not content:
             details = without_responses(details)
@@ -250,8 +254,9 @@ class AdminService:
         """Returns the newest OPERATIONS entries of the audit log: all, or those of a destination or a job."""
         return await audit_log(self._database, destination=destination, job_id=job_id, limit=OPERATIONS)
 
-    def _shows_payloads(self, role: Role | None) -> bool:
-        return self._viewer_payloads or role == "admin"
+    def shows_payloads(self, role: Role | None) -> bool:
+        """Whether this role may see payloads and the responses of receivers."""
+        return self._viewer_payloads or role in {"admin", "endpoints"}
 
     def _dead_letters(self, actor: str = "") -> DeadLetters:
         return DeadLetters(self._database, actor=actor, max_ages_s=self._max_ages_s())

@@ -9,6 +9,7 @@ import httpx
 
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, RetryPolicy, Role
+from relay.model.endpoint import EndpointPolicy
 from relay.telemetry.tally import Tally
 from relay.web.admin.access import SignOn
 from relay.web.admin.app import routes
@@ -18,6 +19,7 @@ from relay.web.admin.service import AdminService
 from relay.web.server import serve
 
 TOKENS: dict[Role, str] = {"admin": "admin-token-0123456789", "viewer": "viewer-token-0123456789"}
+ENDPOINTS_TOKEN = "endpoints-token-0123456789"
 
 # For a busy machine; the client's default is 5 s.
 _TIMEOUT_S = 60.0
@@ -50,7 +52,12 @@ class Site:
 
 @contextlib.asynccontextmanager
 async def site(
-    dsn: str, *, viewer_payloads: bool = True, sign_on: SignOn | None = None, base: str = "/admin"
+    dsn: str,
+    *,
+    viewer_payloads: bool = True,
+    sign_on: SignOn | None = None,
+    base: str = "/admin",
+    endpoints: EndpointPolicy | None = None,
 ) -> AsyncIterator[Site]:
     """Serves the dashboard while the context is open."""
     found = Site()
@@ -61,8 +68,10 @@ async def site(
             destinations=found.destinations,
             local=LocalState(found.tally, list),
             viewer_payloads=viewer_payloads,
+            endpoints=endpoints,
         )
-        async with serve(routes(service, TOKENS, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:
+        tokens: dict[Role, str] = {**TOKENS, "endpoints": ENDPOINTS_TOKEN}
+        async with serve(routes(service, tokens, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:
             found.origin = f"http://127.0.0.1:{port}"
             yield found
 

@@ -11,7 +11,7 @@ import click
 
 from relay.cli.main import main
 from relay.web.admin.openapi import document
-from tests.integration.web.test_authorisation import FORMS, LOOK
+from tests.integration.web.test_authorisation import FORMS, LOOK, is_for_endpoints
 from tests.support.pages import ROOT
 
 PAGE = ROOT / "docs/operate/dashboard.md"
@@ -31,7 +31,8 @@ def changes(command: click.Command = main, name: str = "relay") -> Iterator[tupl
 
 def surfaces() -> list[tuple[str, str, str, str]]:
     """Returns each command, its routes in the API and on the dashboard, and `yes` for a dry run; empty if missing."""
-    api = {path: item["post"] for path, item in document()["paths"].items() if "post" in item}
+    paths = document()["paths"]
+    api = {path: item["post"] for path, item in paths.items() if "post" in item and not is_for_endpoints(path)}
     pages = [each.path for each in FORMS]
     return [
         (f"`{name}`", _same(name, api), _same(name, pages), _dry_run(name, command, api)) for name, command in changes()

@@ -13,7 +13,7 @@ from relay.web.admin.openapi import document
 from tests.conftest import Connection
 from tests.integration.web.seed import MARKUP, Seeded, one, record_traffic
 from tests.integration.web.site import TOKENS, Site
-from tests.integration.web.test_authorisation import API
+from tests.integration.web.test_authorisation import API, is_for_endpoints
 
 DOCUMENT = document()
 
@@ -57,7 +57,7 @@ def test_the_document_is_openapi_3_1() -> None:
 
 def test_the_document_describes_exactly_the_existing_routes() -> None:
     documented = {(method.upper(), f"/admin/api{path}") for path, item in DOCUMENT["paths"].items() for method in item}
-    assert documented == {(each.method, each.path) for each in API}
+    assert {each for each in documented if not is_for_endpoints(each[1])} == {(each.method, each.path) for each in API}
 
 
 async def test_every_response_matches_the_document(

@@ -125,12 +125,18 @@ def dashboard(shared: Site, database: str) -> Site:
     return shared
 
 
+def is_for_endpoints(path: str) -> bool:
+    """Whether tests/integration/tenants tries this route with each token."""
+    return not {"tenants", "topics", "endpoints"}.isdisjoint(path.split("/"))
+
+
 def name(asked: Asked) -> str:
     """Returns the id of a test case."""
     return f"{asked.method} {asked.path}"
 
 
-def _routes(routes: Sequence[BaseRoute], prefix: str = "") -> Iterator[tuple[str, str]]:
+def all_routes(routes: Sequence[BaseRoute], prefix: str = "") -> Iterator[tuple[str, str]]:
+    """Yields the method and the path of every route."""
     for route in routes:
         if isinstance(route, Route):
             yield from ((method, prefix + route.path) for method in (route.methods or set()) - {"HEAD"})
@@ -138,14 +144,15 @@ def _routes(routes: Sequence[BaseRoute], prefix: str = "") -> Iterator[tuple[str
             yield "GET", prefix + route.path
         elif isinstance(route, Mount):
             below = route.app.routes if isinstance(route.app, Starlette) else route.routes
-            yield from _routes(below, prefix + route.path)
+            yield from all_routes(below, prefix + route.path)
 
 
 def test_these_tables_list_exactly_the_existing_routes() -> None:
     class Somewhere:
         replica = "here"
 
-    found = list(_routes([mount(cast("AdminService", Somewhere()), TOKENS, SignOn())]))
+    found = list(all_routes([mount(cast("AdminService", Somewhere()), TOKENS, SignOn())]))
+    found = [(method, path) for method, path in found if not is_for_endpoints(path)]
     assert sorted(found) == sorted((each.method, each.path) for each in (*LOOK, *FORMS, *OPEN, *API))
 
 

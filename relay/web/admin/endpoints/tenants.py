@@ -1,0 +1,35 @@
+"""Gives the API and the pages access to the tenants."""
+
+from relay.database.connection.pool import Database
+from relay.errors import RelayError
+from relay.model.endpoint import EndpointPolicy
+from relay.operator.endpoints.oversight import tenant_of
+from relay.operator.endpoints.scope import Scope
+
+
+class Tenants:
+    """Without a `policy` the replica has no section `endpoints`, and everything but `configured` raises RelayError."""
+
+    def __init__(self, database: Database, policy: EndpointPolicy | None) -> None:
+        self.configured = policy is not None
+        self._database = database
+        self._policy = policy
+
+    @property
+    def database(self) -> Database:
+        """The database, for what concerns all tenants."""
+        self._required_policy()
+        return self._database
+
+    def scope(self, tenant: str, actor: str = "", why: str | None = None) -> Scope:
+        """Returns one tenant. Only a change needs an `actor`."""
+        return Scope(self._database, self._required_policy(), tenant, actor, why)
+
+    async def owner(self, name: str, actor: str = "", why: str | None = None) -> Scope:
+        """Returns the tenant that owns an endpoint. Raises NotFoundError."""
+        return self.scope(await tenant_of(self.database, name), actor, why)
+
+    def _required_policy(self) -> EndpointPolicy:
+        if self._policy is None:
+            raise RelayError("the configuration of this replica has no section endpoints")
+        return self._policy
