@@ -2,8 +2,8 @@
 
 docs/reference/metrics.md lists them.
 
-Labels are destinations, error classes, loops, reasons and the version, and never an id, a key, a URL, an endpoint or a
-tenant.
+Labels are destinations, error classes, loops, outcomes, reasons and the version, and never an id, a key, a URL, an
+endpoint or a tenant.
 """
 
 import operator
