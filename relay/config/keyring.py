@@ -68,7 +68,7 @@ class Keyring:
             )
         try:
             content = json.loads(self._ciphers[key_id].decrypt(sealed, _owner(name, tenant)))
-        except self._forged:
+        except (self._forged, ValueError):  # the second if it is too short
             raise UnreadableCredentialsError(
                 f"the credentials of {name} were changed outside of the relay; restore its row, or delete the endpoint"
             ) from None

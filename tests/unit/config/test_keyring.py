@@ -1,0 +1,61 @@
+"""The encryption of the endpoints' credentials."""
+
+import base64
+
+import pytest
+
+from relay.config.keyring import Keyring, key_bytes
+from relay.errors import UnreadableCredentialsError
+from relay.model.endpoint import Credentials, SigningSecret
+
+OLD, NEW = b"\xfb" * 32, b"\xfe" * 32
+SECRETS = (SigningSecret("new-token"), SigningSecret("old-token", 1.5))
+CREDENTIALS = Credentials("https://acme.example/url-token", (("B", "header-token"), ("A", "")), SECRETS)
+
+
+@pytest.mark.parametrize(
+    "text", [OLD.hex(), base64.b64encode(OLD).decode(), base64.urlsafe_b64encode(OLD).decode().rstrip("=")]
+)
+def test_a_key_is_read_in_each_usual_form(text: str) -> None:
+    assert key_bytes(text) == OLD
+
+
+@pytest.mark.parametrize("text", ["", "a password", "é" * 44, OLD[:16].hex(), base64.b64encode(OLD + b"x").decode()])
+def test_any_other_text_is_no_key(text: str) -> None:
+    with pytest.raises(ValueError, match=r"^expected 32 bytes in base64 or hexadecimal"):
+        key_bytes(text)
+
+
+def test_the_first_key_encrypts_and_every_key_decrypts() -> None:
+    both = Keyring([NEW, OLD])
+    assert both.open("ep.1", "acme", *Keyring([OLD]).seal("ep.1", "acme", CREDENTIALS)) == CREDENTIALS
+    assert Keyring([NEW]).open("ep.1", "acme", *both.seal("ep.1", "acme", CREDENTIALS)) == CREDENTIALS
+
+
+def test_equal_credentials_are_neither_readable_nor_recognisable() -> None:
+    one, other = (Keyring([NEW]).seal("ep.1", "acme", CREDENTIALS).sealed for _ in range(2))
+    assert one != other
+    assert b"-token" not in one
+    assert "token" not in repr(CREDENTIALS)
+
+
+def test_a_missing_key_is_named_by_its_id() -> None:
+    sealed = Keyring([OLD]).seal("ep.1", "acme", CREDENTIALS)
+    with pytest.raises(UnreadableCredentialsError, match=f"the key {sealed.key_id}, which is not in endpoints.keys"):
+        Keyring([NEW]).open("ep.1", "acme", *sealed)
+
+
+@pytest.mark.parametrize(("name", "tenant"), [("ep.2", "acme"), ("ep.1", "globex"), ("ep.1a", "cme")])
+def test_credentials_that_were_copied_to_another_row_are_unreadable(name: str, tenant: str) -> None:
+    keyring = Keyring([NEW])
+    with pytest.raises(UnreadableCredentialsError, match="were changed outside of the relay"):
+        keyring.open(name, tenant, *keyring.seal("ep.1", "acme", CREDENTIALS))
+
+
+def test_changed_or_shortened_credentials_are_unreadable() -> None:
+    keyring = Keyring([NEW])
+    key_id, sealed = keyring.seal("ep.1", "acme", CREDENTIALS)
+    for place in range(len(sealed)):
+        for damaged in (sealed[:place], sealed[:place] + bytes([sealed[place] ^ 1]) + sealed[place + 1 :]):
+            with pytest.raises(UnreadableCredentialsError):
+                keyring.open("ep.1", "acme", key_id, damaged)
