@@ -1,6 +1,6 @@
 """The rules between keys: each problem names both of them."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from relay.config.destinations import Defaults, DestinationSettings, Retry
@@ -68,6 +68,12 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
     if not section.topics:
         yield KeyProblem(("endpoints", "topics"), "no topic: list those that customers may receive")
     yield from _retry(section.retry, ("endpoints", "retry"))
+    yield from _repeated(
+        (name, ("endpoints", "signatures", index, key))
+        for index, signature in enumerate(section.signatures)
+        for key in ("header", "timestamp_header", "id_header", "topic_header")
+        if (name := getattr(signature, key)) is not None
+    )
 
 
 def _webhooks(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:
@@ -137,7 +143,11 @@ def _headers(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
             yield KeyProblem(
                 (*at, "content"), "has {timestamp}, which no header has: set {other}", (*at, "timestamp_header")
             )
+    yield from _repeated(written)
+
+
+def _repeated(headers: Iterable[tuple[str, KeyPath]]) -> Iterator[KeyProblem]:
     first: dict[str, KeyPath] = {}
-    for name, key in written:
+    for name, key in headers:
         if (other := first.setdefault(name.lower(), key)) != key:
             yield KeyProblem(key, "is the same header as {other}", other)

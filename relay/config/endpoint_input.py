@@ -46,7 +46,11 @@ def checked_headers(headers: Mapping[str, str], policy: EndpointPolicy) -> tuple
         raise InvalidFieldError(
             "headers", f"at most {_MOST_HEADERS} are allowed, with {MOST_HEADER_BYTES} bytes in all"
         )
-    taken = {name.lower() for each in policy.signatures for name in (each.header, each.timestamp_header or "")}
+    taken = {
+        name.lower()
+        for each, _ in policy.signatures
+        for name in (each.header, each.timestamp_header or "", *dict(each.default_headers))
+    }
     for name, value in headers.items():
         if fault := header_fault(name, value):
             raise InvalidFieldError("headers", fault)

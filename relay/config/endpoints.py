@@ -50,20 +50,29 @@ class TopicEntry(Section):
 
 
 class EndpointSignature(Section):
-    """Further HMACs, for customers who verify another sender's signatures. The key is the text of their secret."""
+    """Further HMACs, for customers who verify another sender's signatures (docs/produce/moving-endpoints.md)."""
 
     header: HeaderName
     """Header with the signature."""
+    key: Literal["text", "decoded"] = "text"
+    """The key of the HMAC: the endpoint's secret as it is written, or the bytes in base64 after its `whsec_`."""
     algorithm: Literal["sha256", "sha512", "sha1"] = "sha256"
     """Hash function of the HMAC."""
     encoding: Literal["hex", "base64"] = "hex"
     """How the HMAC is written."""
     prefix: Prefix = ""
     """Text before the HMAC. It may contain `{timestamp}` and `{id}`."""
+    separator: Annotated[str, matching(r"[ -~]{1,16}", "1 to 16 ASCII characters")] | None = None
+    """Text between the HMACs of the new and the previous secret after a rotation. Without it, only the previous secret
+    signs this header until the overlap ends."""
     content: Content = "{body}"
     """What is signed: text with `{body}`, `{timestamp}` and `{id}`."""
     timestamp_header: HeaderName | None = None
     """Header with the timestamp, if receivers read it from one."""
+    id_header: HeaderName | None = None
+    """Header with the idempotency key, if receivers read it from one."""
+    topic_header: HeaderName | None = None
+    """Header with the topic, if receivers read it from one."""
 
 
 class EndpointTls(Section):

@@ -7,14 +7,14 @@ from pathlib import Path
 
 from relay.config import credentials
 from relay.config.destinations import DestinationSettings
-from relay.config.endpoints import EndpointsSection
+from relay.config.endpoints import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.keyring import key_bytes
 from relay.config.secrets import Secret
 from relay.config.sections import WebSection
 from relay.config.url import proxy_url
 from relay.model import destination as model
-from relay.model.endpoint import CatalogueTopic, EndpointPolicy
+from relay.model.endpoint import CatalogueTopic, EndpointPolicy, SignatureScheme
 from relay.rules.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
@@ -75,9 +75,19 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
         keys=tuple(keys),
         topics=tuple(topics),
         template=template,
-        signatures=tuple(model.Signature(secret=b"", **each.model_dump()) for each in section.signatures),
+        signatures=tuple(map(_scheme, section.signatures)),
         **{key: getattr(section, key) for key in _OF_ALL_ENDPOINTS},
     )
+
+
+def _scheme(each: EndpointSignature) -> SignatureScheme:
+    added = ((each.id_header, "{id}"), (each.topic_header, "{topic}"))
+    template = model.Signature(
+        secret=b"",
+        default_headers=tuple((name, field) for name, field in added if name is not None),
+        **each.model_dump(exclude={"key", "id_header", "topic_header"}, exclude_none=True),
+    )
+    return SignatureScheme(template, decoded=each.key == "decoded")
 
 
 def resolve_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[model.Role, str]:

@@ -61,6 +61,7 @@ class Signature:
     `content` is what is signed, a template with the fields `{body}`, `{timestamp}` and `{id}`. `prefix` is written
     before the HMAC and may have the last two. The timestamp also gets a header of its own if `timestamp_header` is set.
     `default_headers` are sent unless the destination or the row has them; a value may be `{topic}` or `{id}`.
+    The HMACs of `further_secrets` follow that of `secret`, each after `separator`.
     """
 
     header: str
@@ -71,6 +72,8 @@ class Signature:
     content: str = "{body}"
     timestamp_header: str | None = None
     default_headers: tuple[tuple[str, str], ...] = ()
+    further_secrets: tuple[bytes, ...] = field(default=(), repr=False)
+    separator: str = ""
 
 
 @dataclass(frozen=True, slots=True)

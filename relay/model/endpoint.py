@@ -58,17 +58,24 @@ class CatalogueTopic(NamedTuple):
     example: str | None
 
 
+class SignatureScheme(NamedTuple):
+    """A signature that lacks its secrets. Its key is a secret's text, or with `decoded` that of Standard Webhooks."""
+
+    template: Signature
+    decoded: bool
+
+
 @dataclass(frozen=True, slots=True)
 class EndpointPolicy:
     """The section `endpoints` as plain values.
 
-    Each endpoint gets the settings of `template`, and the `signatures` with its own secret in place of theirs.
+    Each endpoint gets the settings of `template`, and the `signatures` with its own secrets.
     """
 
     keys: tuple[bytes, ...] = field(repr=False)
     topics: tuple[CatalogueTopic, ...]
     template: Destination
-    signatures: tuple[Signature, ...]
+    signatures: tuple[SignatureScheme, ...]
     reveal: frozenset[Revealed]
     enabled: bool
     insecure_http: bool

@@ -3,8 +3,8 @@
 import math
 from dataclasses import replace
 
-from relay.model.destination import Destination, Tenancy
-from relay.model.endpoint import Credentials, EndpointPolicy, StoredEndpoint
+from relay.model.destination import Destination, Signature, Tenancy
+from relay.model.endpoint import Credentials, EndpointPolicy, SignatureScheme, StoredEndpoint
 from relay.model.filter import Filter
 from relay.rules.signing import endpoint_key
 
@@ -21,10 +21,7 @@ def as_destination(
     policy: EndpointPolicy,
     now_epoch_s: float,
 ) -> Destination:
-    """Returns the destination, with the secrets that sign at `now_epoch_s`.
-
-    A header of `signatures` has room for one HMAC. It gets that of the oldest secret, which the receiver has.
-    """
+    """Returns the destination, with the secrets that sign at `now_epoch_s`."""
     secrets = [each for each in credentials.secrets if (each.until_epoch_s or math.inf) > now_epoch_s]
     tenancy = Tenancy(
         endpoint.tenant,
@@ -41,8 +38,16 @@ def as_destination(
         url=credentials.url,
         headers=credentials.headers,
         secrets=tuple(endpoint_key(each.text) for each in secrets),
-        signatures=tuple(replace(each, secret=secrets[-1].text.encode()) for each in policy.signatures),
+        signatures=tuple(_signature(each, tenancy.secret_texts) for each in policy.signatures),
         on_dead=endpoint.on_dead,
         filter=payload_filter,
         tenancy=tenancy,
     )
+
+
+def _signature(scheme: SignatureScheme, secret_texts: tuple[str, ...]) -> Signature:
+    """A header without a separator has room for one HMAC. It gets that of the oldest secret, which the receiver has."""
+    keys = [endpoint_key(text) if scheme.decoded else text.encode() for text in secret_texts]
+    if not scheme.template.separator:
+        return replace(scheme.template, secret=keys[-1])
+    return replace(scheme.template, secret=keys[0], further_secrets=tuple(keys[1:]))

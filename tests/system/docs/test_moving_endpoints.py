@@ -1,0 +1,133 @@
+"""docs/produce/moving-endpoints.md: customers who verify another sender's signatures accept the relay's.
+
+Each verifier does what that sender tells its receivers to do, and uses no code of the relay.
+"""
+
+import base64
+import hmac
+import json
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import pytest
+import yaml
+from standardwebhooks import Webhook
+
+from relay.config import load
+from relay.local.sandbox import Sandbox
+from relay.model.endpoint import Credentials, SigningSecret, StoredEndpoint
+from relay.rules.endpoint_destination import as_destination
+from relay.rules.request import headers
+from tests.conftest import Connection
+from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.pages import snippet
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.system.docs.wire import JOB
+
+PAGE = "docs/produce/moving-endpoints.md"
+NEW_SECRET = "whsec_" + "TkVX" * 8
+
+Verifier = Callable[[Mapping[str, str], bytes, str], bool]
+
+
+def svix(sent: Mapping[str, str], body: bytes, secret: str) -> bool:
+    signed = f"{sent['svix-id']}.{sent['svix-timestamp']}.".encode() + body
+    digest = hmac.digest(base64.b64decode(secret.removeprefix("whsec_")), signed, "sha256")
+    return ["v1", base64.b64encode(digest).decode()] in [each.split(",") for each in sent["svix-signature"].split(" ")]
+
+
+def outpost(sent: Mapping[str, str], body: bytes, secret: str) -> bool:
+    version, listed = sent["x-outpost-signature"].split("=")
+    return version == "v0" and _hex(secret, body) in listed.split(",")
+
+
+def outpost_with_a_timestamp(sent: Mapping[str, str], body: bytes, secret: str) -> bool:
+    time, listed = sent["x-outpost-signature"].split(",v0=")
+    return time.startswith("t=") and _hex(secret, f"{int(time[2:])}.".encode() + body) in listed.split(",")
+
+
+def convoy(sent: Mapping[str, str], body: bytes, secret: str) -> bool:
+    return sent["x-convoy-signature"] == _hex(secret, body)
+
+
+def convoy_advanced(sent: Mapping[str, str], body: bytes, secret: str) -> bool:
+    pairs = [each.split("=", 1) for each in sent["x-convoy-signature"].split(",")]
+    return ["v1", _hex(secret, f"{int(dict(pairs)['t'])},".encode() + body)] in pairs
+
+
+def _hex(secret: str, signed: bytes) -> str:
+    return hmac.digest(secret.encode(), signed, "sha256").hex()
+
+
+# By the name of its block on the page: the verifier, and a secret in the sender's form.
+SENDERS: dict[str, tuple[Verifier, str]] = {
+    "svix": (svix, "whsec_" + "T0xE" * 8),
+    "outpost": (outpost, "whsec_" + "0f" * 32),
+    "outpost with a timestamp": (outpost_with_a_timestamp, "0f" * 32),
+    "convoy": (convoy, "a-secret_of-Convoy"),
+    "convoy advanced": (convoy_advanced, "a-secret_of-Convoy"),
+}
+
+
+def section(sender: str) -> dict[str, object]:
+    return dict(yaml.safe_load(snippet(PAGE, sender))["endpoints"])
+
+
+def signed(folder: Path, sender: str, *secrets: SigningSecret) -> dict[str, str]:
+    """Returns the headers of a delivery with the page's settings, by their names in lower case."""
+    (folder / "relay.yaml").write_text(json.dumps({"endpoints": {**SECTION, "deadline_s": 5, **section(sender)}}))
+    policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": "host=db", "ENDPOINT_KEY": KEY}).resolved_endpoints()
+    assert policy is not None
+    endpoint = StoredEndpoint("ep.1", "acme", 1, "skip", None, "", b"")
+    destination = as_destination(endpoint, Credentials("https://acme.example/", (), secrets), None, policy, 0)
+    return {name.lower(): value for name, value in headers(JOB, destination, 1_800_000_000)}
+
+
+@pytest.mark.parametrize("sender", SENDERS)
+def test_only_the_imported_secret_verifies_the_body(tmp_path: Path, sender: str) -> None:
+    verify, secret = SENDERS[sender]
+    sent = signed(tmp_path, sender, SigningSecret(secret))
+    assert verify(sent, JOB.body, secret)
+    assert not verify(sent, JOB.body + b" ", secret)
+    assert not verify(sent, JOB.body, NEW_SECRET)
+
+
+@pytest.mark.parametrize("sender", SENDERS)
+def test_after_a_rotation_both_secrets_verify_if_the_header_has_room(tmp_path: Path, sender: str) -> None:
+    verify, secret = SENDERS[sender]
+    sent = signed(tmp_path, sender, SigningSecret(NEW_SECRET), SigningSecret(secret, until_epoch_s=1))
+    assert verify(sent, JOB.body, secret)
+    assert verify(sent, JOB.body, NEW_SECRET) == (sender != "convoy")
+
+
+def test_outposts_receivers_get_the_id_and_the_topic(tmp_path: Path) -> None:
+    sent = signed(tmp_path, "outpost", SigningSecret(NEW_SECRET))
+    assert (sent["x-outpost-event-id"], sent["x-outpost-topic"]) == (JOB.idempotency_key, JOB.topic)
+
+
+async def test_an_imported_endpoint_gets_its_headers_and_both_signatures(
+    sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver
+) -> None:
+    verify, secret = SENDERS["convoy advanced"]
+    installation = Installation(sandbox, tmp_path, new_database)
+    await enable(installation, section("convoy advanced"))
+    async with await Connection.connect(new_database, autocommit=True) as connection:
+        await connection.execute(
+            "CREATE TABLE exported (id text, tenant text, url text, topics text[], headers jsonb, secret text)"
+        )
+        await connection.execute(
+            """INSERT INTO exported VALUES ('old-1', 'acme', %s, '{order.*}', '{"X-Key": "theirs"}', %s)""",
+            [receiver.url(), secret],
+        )
+        first, again = [await (await connection.execute(snippet(PAGE, "import").encode())).fetchall() for _ in range(2)]
+        await connection.execute("INSERT INTO outbox.job (tenant, topic, payload) VALUES ('acme', 'order.paid', '{}')")
+    try:
+        await installation.start()
+        [arrival] = await receiver.wait_for(1)
+    finally:
+        await installation.close()
+    sent = {name.lower(): value for name, value in arrival.headers.items()}
+    assert (first, sent["x-key"]) == (again, "theirs")
+    assert verify(sent, arrival.body, secret)
+    Webhook("whsec_" + base64.b64encode(secret.encode()).decode()).verify(arrival.body, sent)

@@ -1,0 +1,77 @@
+"""The section `endpoints`."""
+
+import json
+
+import pytest
+
+from relay.errors import ConfigError
+from relay.model.endpoint import CatalogueTopic, EndpointPolicy
+from tests.support.endpoints import KEY
+from tests.unit.config.conftest import Load
+
+SMALLEST = {"keys": [{"env": "KEY"}], "topics": {"order.paid": {}}}
+
+
+def policy_of(loaded: Load, section: dict[str, object], key: str = KEY, **groups: object) -> EndpointPolicy:
+    """Returns the policy of the smallest section with these keys."""
+    policy = loaded(json.dumps({"endpoints": SMALLEST | section, **groups}), KEY=key).resolved_endpoints()
+    assert policy is not None
+    return policy
+
+
+def test_without_the_section_there_is_no_policy(loaded: Load) -> None:
+    assert loaded("destinations: {}").resolved_endpoints() is None
+
+
+def test_endpoints_inherit_nothing_from_the_defaults(loaded: Load) -> None:
+    defaults = {"egress": "any", "deadline_s": 3, "proxy": "http://proxy.example:3128", "retry": {"max_attempts": 2}}
+    policy = policy_of(loaded, {}, defaults=defaults)
+    assert policy == policy_of(loaded, {})
+    assert (policy.template.egress, policy.insecure_http, policy.reveal) == ("public", False, frozenset())
+
+
+def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
+    topics = {"order.paid": {"description": "Paid.", "example": {"id": 1}}, "order.sent": {}}
+    assert policy_of(loaded, {"topics": topics}).topics == (
+        CatalogueTopic("order.paid", "Paid.", '{"id": 1}'),
+        CatalogueTopic("order.sent", "", None),
+    )
+
+
+@pytest.mark.parametrize(
+    ("section", "expected"),
+    [
+        ({"keys": []}, "endpoints.keys: no key"),
+        ({"keys": [{"env": "UNSET"}]}, "UNSET"),
+        ({"topics": {}}, "endpoints.topics: no topic"),
+        ({"topics": {"relay.job.dead": {}}}, "does not begin with relay."),
+        ({"topics": {"order.*": {}}}, "expected a topic"),
+        ({"max_per_tenant": 101}, "endpoints.max_per_tenant"),
+        ({"deadline_s": 20}, "endpoints.deadline_s: 20 s + 5 s must be less than replica.drain_s"),
+        ({"retry": {"base_s": 10, "cap_s": 5}}, "endpoints.retry.cap_s"),
+        ({"reveal": ["tenant"]}, "endpoints.reveal"),
+        ({"tls": {"ca_file": "/nowhere.pem"}}, "endpoints.tls.ca_file"),
+        ({"proxy": "http://proxy.example"}, "endpoints.proxy"),
+        ({"signatures": [{"header": "webhook-signature"}]}, "is set by the relay"),
+        ({"signatures": [{"header": "X-A"}, {"header": "X-B", "id_header": "x-a"}]}, "is the same header as"),
+        ({"signatures": [{"header": "X-A", "separator": "\n"}]}, "separator"),
+    ],
+)
+def test_an_invalid_key_is_named(loaded: Load, section: dict[str, object], expected: str) -> None:
+    with pytest.raises(ConfigError) as refused:
+        policy_of(loaded, section)
+    assert expected in str(refused.value)
+
+
+@pytest.mark.parametrize(("section", "key"), [({"keys": [KEY]}, KEY), ({}, KEY[:20])], ids=["in the file", "too short"])
+def test_a_refused_key_is_not_shown(loaded: Load, section: dict[str, object], key: str) -> None:
+    with pytest.raises(ConfigError, match=r"endpoints\.keys") as refused:
+        policy_of(loaded, section, key)
+    assert KEY[:20] not in str(refused.value)
+
+
+def test_no_repr_shows_a_key(loaded: Load) -> None:
+    settings = loaded(json.dumps({"endpoints": SMALLEST}), KEY=KEY)
+    shown = f"{settings!r} {settings.resolved_endpoints()!r}"
+    assert KEY not in shown
+    assert repr(bytes(range(32))) not in shown
