@@ -120,6 +120,7 @@ class Listener(ThreadingHTTPServer):
                 headers=dict(headers.items()),
                 body=text,
                 body_base64=encoded,
+                tenant=_decoded(headers.get("Relay-Tenant")),
             )
             if entity_key and sequence is not None:
                 self._newest[path, entity_key] = max(sequence, newest)

@@ -42,6 +42,7 @@ class Received:
     headers: dict[str, str]
     body: str | None
     body_base64: str | None
+    tenant: str | None = None
 
     @property
     def payload(self) -> Any:

@@ -21,17 +21,18 @@ if TYPE_CHECKING:
     from sqlalchemy import TextClause
 
 # The parameters are one array for each field of Job, in order, so the statement is the same for any number of jobs.
-# It names `expires_at` only if a job has one, so that it also works before the migration that adds this column.
+# It names a column of _ADDED only if a job has a value for it, so that it also works before that column's migration.
 _INSERT: LiteralString = """
 INSERT INTO outbox.job (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
-                        run_at, priority, max_attempts, traceparent, tracestate{expires_at})
+                        run_at, priority, max_attempts, traceparent, tracestate{added})
 SELECT j.topic, j.payload::json, j.entity_key, j.destination, j.body, j.content_type, j.headers::jsonb,
-       j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate{expires_at}
+       j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate{added}
   FROM unnest({arrays})
   WITH ORDINALITY AS j (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
-                        run_at, priority, max_attempts, traceparent, tracestate{expires_at}, place)
+                        run_at, priority, max_attempts, traceparent, tracestate{added}, place)
  ORDER BY j.place
 RETURNING id"""
+_ADDED: dict[LiteralString, LiteralString] = {"expires_at": "timestamptz[]", "tenant": "text[]"}
 
 _PSYCOPG: LiteralString = """
        %s::text[], %s::text[], %s::text[], %s::text[], %s::bytea[], %s::text[], %s::text[], %s::text[],
@@ -68,6 +69,7 @@ class Job:
     traceparent: str | None = None
     tracestate: str | None = None
     expires_at: datetime | None = None
+    tenant: str | None = None
 
     def __post_init__(self) -> None:
         """Raises TypeError or ValueError for values that a driver would misread or refuse with a less clear error."""
@@ -75,6 +77,8 @@ class Job:
             raise TypeError(
                 f"payload of {self.topic!r} must be JSON text, not {type(self.payload).__name__}; pass json.dumps(…)"
             )
+        if self.tenant is not None and not isinstance(self.tenant, str):
+            raise TypeError(f"tenant of {self.topic!r} must be text, not {type(self.tenant).__name__}; pass str(…)")
         if self.payload is None and self.body is None:
             raise ValueError(f"{self.topic!r} has neither payload nor body; pass one")
         if self.payload is not None and self.body is not None:
@@ -90,44 +94,41 @@ def psycopg(*jobs: Job) -> tuple[LiteralString, list[list[object]]]:
     The statement returns one row for each job, in order: the id of its first row in `outbox.job`, which has one for
     each subscriber.
     """
-    return _statement(jobs, _PSYCOPG, "%s::timestamptz[]"), _columns(jobs)
+    return _statement(jobs, _PSYCOPG, "%s::{kind}"), list(_columns(jobs).values())
 
 
 def asyncpg(*jobs: Job) -> tuple[object, ...]:
     """Returns the arguments for asyncpg's `fetch`; the rows are those of `psycopg`."""
-    return _statement(jobs, _ASYNCPG, "$14::timestamptz[]"), *_columns(jobs)
+    return _statement(jobs, _ASYNCPG, "${number}::{kind}"), *_columns(jobs).values()
 
 
 def sqlalchemy(*jobs: Job) -> "tuple[TextClause, dict[str, list[object]]]":
     """Returns the arguments for `execute` of SQLAlchemy, sync or async; the rows are those of `psycopg`."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    statement = _statement(jobs, _SQLALCHEMY, "CAST(:expires_at AS timestamptz[])")
-    return text(statement), dict(zip(Job.__slots__, _columns(jobs), strict=False))
+    return text(_statement(jobs, _SQLALCHEMY, "CAST(:{name} AS {kind})")), _columns(jobs)
 
 
-def _statement(jobs: tuple[Job, ...], arrays: LiteralString, expiry_array: LiteralString) -> LiteralString:
-    if _any_expires(jobs):
-        return _INSERT.format(arrays=f"{arrays}, {expiry_array}", expires_at=", expires_at")
-    return _INSERT.format(arrays=arrays, expires_at="")
+def _statement(jobs: tuple[Job, ...], arrays: LiteralString, added_array: LiteralString) -> LiteralString:
+    added: LiteralString = ""
+    for number, name in zip(("14", "15"), _added(jobs), strict=False):
+        arrays += ", " + added_array.format(number=number, name=name, kind=_ADDED[name])
+        added += ", " + name
+    return _INSERT.format(arrays=arrays, added=added)
 
 
-def _any_expires(jobs: tuple[Job, ...]) -> bool:
-    return any(job.expires_at is not None for job in jobs)
+def _added(jobs: tuple[Job, ...]) -> list[LiteralString]:
+    return [name for name in _ADDED if any(getattr(job, name) is not None for job in jobs)]
 
 
-def _columns(jobs: tuple[Job, ...]) -> list[list[object]]:
+def _columns(jobs: tuple[Job, ...]) -> dict[str, list[object]]:
     if not jobs:
         raise ValueError("no job to insert: pass at least one")
-    rows = [_row(each) for each in _traced(jobs)]
-    *columns, expiries = (list(column) for column in zip(*rows, strict=True))
-    return [*columns, expiries] if _any_expires(jobs) else columns
-
-
-def _row(job: Job) -> list[object]:
-    values = {name: getattr(job, name) for name in Job.__slots__}
-    values["headers"] = None if job.headers is None else json.dumps(dict(job.headers))
-    return list(values.values())
+    names = [*(name for name in Job.__slots__ if name not in _ADDED), *_added(jobs)]
+    traced = _traced(jobs)
+    columns = {name: [getattr(job, name) for job in traced] for name in names}
+    columns["headers"] = [None if job.headers is None else json.dumps(dict(job.headers)) for job in traced]
+    return columns
 
 
 def _traced(jobs: tuple[Job, ...]) -> list[Job]:

@@ -59,8 +59,9 @@ class SignatureError(ValueError):
 class Event:
     """A verified delivery. Only `key` and `body` are signed; the other fields are the relay's headers.
 
-    `sequence` orders the events of one `entity_key`; it is None if another program than the relay sent the request.
-    `redrive` says that an operator sent the job again, out of order.
+    `sequence` orders the events of one `entity_key`; it is None at a tenant's endpoint, and if another program than
+    the relay sent the request. `redrive` says that an operator sent the job again, out of order. `tenant` is the job's
+    tenant, which only configured destinations are told.
     """
 
     key: str
@@ -69,6 +70,7 @@ class Event:
     entity_key: str | None = None
     sequence: int | None = None
     redrive: bool = False
+    tenant: str | None = None
 
 
 def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> Event:
@@ -88,7 +90,7 @@ def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> E
     signatures = sent["webhook-signature"].encode().split(b" ")
     if not any(hmac.compare_digest(one, each) for one in expected for each in signatures):
         raise SignatureError("no secret matches the signature, or the body is not the one that was sent")
-    entity_key = sent.get("relay-entity-key")
+    entity_key, tenant = sent.get("relay-entity-key"), sent.get("relay-tenant")
     return Event(
         key=key,
         body=body,
@@ -96,6 +98,7 @@ def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> E
         entity_key=None if entity_key is None else unquote(entity_key),
         sequence=_number(sent.get("relay-sequence")),
         redrive=sent.get("relay-redrive") == "true",
+        tenant=None if tenant is None else unquote(tenant),
     )
 
 
@@ -103,7 +106,8 @@ def psycopg(event: Event, *, drop_older: bool = False) -> tuple[LiteralString, l
     """Returns the arguments for `execute` of a sync or async psycopg connection, or of Django's cursor.
 
     The statement returns a row if the event is to be processed, and none if it is a copy. With `drop_older`, it also
-    returns none if a later event of the entity was processed, unless an operator sent the older one again.
+    returns none if a later event of the entity was processed, unless an operator sent the older one again. An event
+    without a `sequence` is only checked for being a copy.
 
     Warning: after a restore or a failover, the sender's database can give new events lower numbers than earlier ones,
     and `drop_older` then drops them without an error. Its operator must run `relay advance-ids` to prevent that.

@@ -30,6 +30,18 @@ def test_the_event_has_what_the_producer_inserted() -> None:
     assert outbox.verify(signed(replace(JOB, entity_key=None)), JOB.body, [SECRET]).entity_key is None
 
 
+def test_the_tenant_is_decoded() -> None:
+    assert outbox.verify(signed() | {"Relay-Tenant": "Zo%C3%AB%20100%25"}, JOB.body, [SECRET]).tenant == "Zoë 100%"
+
+
+def test_a_request_to_an_endpoint_is_only_checked_for_being_a_copy() -> None:
+    sent = signed()
+    del sent["Relay-Sequence"]
+    event = outbox.verify(sent, JOB.body, [SECRET])
+    assert (event.entity_key, event.sequence, event.tenant) == (JOB.entity_key, None, None)
+    assert outbox.psycopg(event, drop_older=True) == outbox.psycopg(event)
+
+
 def test_any_secret_may_match_any_signature() -> None:
     assert outbox.verify(signed(), JOB.body, [OTHER, SECRET.rstrip("=")])
     assert outbox.verify(signed(JOB, OTHER, SECRET), JOB.body, [SECRET])

@@ -39,6 +39,7 @@ FULL = Job(
     traceparent=TRACEPARENT,
     tracestate="congo=t61",
     expires_at=datetime(2099, 1, 2, tzinfo=UTC),
+    tenant="Zoë & Co",
 )
 BINARY = Job("order.paid", body=b"\x00\xff", content_type="application/octet-stream", destination="search")
 COLUMNS = psycopg.sql.SQL(", ").join(map(psycopg.sql.Identifier, Job.__slots__))
@@ -121,6 +122,21 @@ async def test_sqlalchemy_over_asyncpg_stores_every_field(unlocked: str, shop_ow
         ids = list((await connection.execute(*outbox.sqlalchemy(FULL, BINARY))).scalars())
     await engine.dispose()
     assert_stored(shop_owner, ids)
+
+
+async def test_a_tenant_is_stored_without_an_expiry(async_connection: Any, shop_owner: str) -> None:
+    await async_connection.fetch(*outbox.asyncpg(BINARY, Job("order.paid", "{}", destination="search", tenant="acme")))
+    assert [(job["tenant"], job["expires_at"]) for job in stored(shop_owner)] == [(None, None), ("acme", None)]
+
+
+def test_a_job_without_a_tenant_needs_no_such_column() -> None:
+    statement, _ = outbox.psycopg(BINARY)
+    assert "tenant" not in statement
+
+
+def test_a_tenant_that_is_a_number_is_refused() -> None:
+    with pytest.raises(TypeError, match=r"tenant of 'order\.paid' must be text, not int"):
+        Job("order.paid", "{}", tenant=42)  # type: ignore[arg-type]
 
 
 def test_the_caller_decides_whether_to_commit(unlocked: str, shop_owner: str) -> None:
