@@ -1,6 +1,8 @@
 """`relay backfill` after a deploy has run `relay sync`."""
 
-from tests.integration.cli.conftest import DONE, Insert, Relay
+import pytest
+
+from tests.integration.cli.conftest import DONE, Connection, Insert, Relay, rows
 
 
 async def test_a_backfill_after_sync_says_what_is_out_of_order_and_what_stays_paused(
@@ -30,3 +32,16 @@ async def test_the_result_of_a_backfill_in_json(relay: Relay, insert: Insert) ->
     time_range = {"since": "2020-01-02T00:00:00+00:00", "until": None}
     counts = {"copied": 1, "late": 0, "lacking": 0}
     assert result.json == {"destination": "search", **counts, "paused_why": None, "range": time_range}
+
+
+@pytest.mark.parametrize("registered", [False, True], ids=["a new destination", "a merge"])
+async def test_a_backfill_keeps_the_tenant(
+    relay: Relay, insert: Insert, connection: Connection, *, registered: bool
+) -> None:
+    await insert("billing", "order-1", tenant="'acme'")
+    if registered:
+        await relay("sync")
+    else:
+        await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    assert (await relay("backfill", "search", "--from", "billing")).code == 0
+    assert await rows(connection, "SELECT tenant FROM outbox.job WHERE destination = 'search'") == [("acme",)]

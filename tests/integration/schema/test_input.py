@@ -41,6 +41,7 @@ REFUSED: dict[str, list[dict[str, object]]] = {
         "destination", "", "Shop", "-shop", "shop.one", "shop\n", "größe", "x" * 64
     ),
     "job_entity_key_is_1_to_512_bytes": each("entity_key", "", "x" * 513, "é" * 257, "x" * 10_000),
+    "job_tenant_is_1_to_255_bytes": each("tenant", "", "x" * 256, "é" * 128),
     "job_idempotency_key_is_visible_ascii_without_dot": each(
         "idempotency_key", "", "a.b", "a b", "a,b", "a;b", 'a"b', "a\\b", "é", "a\n", "x" * 256
     ),

@@ -19,9 +19,11 @@ from relay.operator.registry import Destinations
 from tests.integration.database.jobs import settled_ids
 from tests.integration.schema.rows import Connection, insert
 
+# EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
+UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
 
-# Without those that EXPLAIN cannot take: LOCK, and the DO blocks that only an owner runs.
-@pytest.mark.parametrize("name", sorted(SQL.keys() - {"registry_lock", "grants", "lock_tables"}))
+
+@pytest.mark.parametrize("name", sorted(SQL.keys() - UNEXPLAINED))
 async def test_a_relay_may_run_each_of_its_statements(replica: Connection, name: str) -> None:
     # EXPLAIN requires the same privileges as the statement.
     parameters = dict.fromkeys(re.findall(rb"%\((\w+)\)s", SQL[name]))

@@ -13,7 +13,7 @@ from tests.integration.schema.rows import Connection, column, insert, value
 
 WRITABLE = {
     "topic", "destination", "entity_key", "payload", "body", "content_type", "headers", "idempotency_key", "run_at",
-    "priority", "max_attempts", "traceparent", "tracestate", "expires_at",
+    "priority", "max_attempts", "traceparent", "tracestate", "expires_at", "tenant",
 }  # fmt: skip
 
 EVERYBODY_REFUSED = [
@@ -76,6 +76,11 @@ PRODUCER_REFUSED = [
     "SELECT outbox.subscribers('x')",
     "SELECT outbox.route_unrouted('{1}')",
     "SELECT outbox.advance_ids(NULL)",
+    "SELECT name FROM outbox.endpoint",
+    "SELECT outbox.endpoints_of('acme', 'x')",
+    "SELECT outbox.add_endpoint('acme', 'https://acme.example/')",
+    "UPDATE outbox.endpoint SET topics = '{*}'",
+    "DELETE FROM outbox.topic",
 ]
 VIEWER_REFUSED = [
     "SELECT outbox.advance_ids(NULL)",
@@ -84,6 +89,9 @@ VIEWER_REFUSED = [
     "INSERT INTO outbox.job (topic, payload) VALUES ('x', '{}')",
     "SELECT outbox.subscribers('x')",
     "SELECT outbox.route_unrouted('{1}')",
+    "SELECT outbox.add_endpoint('acme', 'https://acme.example/')",
+    "SELECT outbox.change_endpoint('acme', 'x')",
+    "SELECT outbox.delete_endpoint('acme', 'x')",
 ]
 REPLICA_REFUSED = [
     "INSERT INTO outbox.job (topic, payload) VALUES ('x', '{}')",
@@ -135,10 +143,10 @@ async def test_a_producer_may_read_ids_only(connection: Connection, producer: Co
     assert await allowed(connection, producer, "SELECT {} FROM outbox.job") == {"id"}
 
 
-async def test_a_reader_reads_every_table(connection: Connection, viewer: Connection) -> None:
+async def test_a_reader_reads_every_table_whole_but_endpoints(connection: Connection, viewer: Connection) -> None:
     query = "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
     tables = await column(connection, query)
-    assert await accepted(viewer, [f"TABLE {table}" for table in tables]) == [f"TABLE {table}" for table in tables]
+    assert [table for table in tables if await refused(viewer, f"TABLE {table}")] == ["outbox.endpoint"]
 
 
 async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:
@@ -157,8 +165,9 @@ async def test_public_has_no_privileges(connection: Connection) -> None:
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
-    # The table's constraint and a trigger call these, which read nothing but their arguments.
-    assert sorted(await column(connection, query)) == ["check_job", "is_event_topic"]
+    # The first runs with its caller's privileges, in outbox.longest_wait_s. The table's constraint and a trigger call
+    # the others, which read nothing but their arguments.
+    assert sorted(await column(connection, query)) == ["after_endpoints", "check_job", "is_event_topic"]
     query = (
         "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
         " AND (has_any_column_privilege('public', oid, 'SELECT, INSERT, UPDATE, REFERENCES')"

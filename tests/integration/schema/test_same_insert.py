@@ -77,7 +77,8 @@ def test_every_case_has_the_same_outcome(schemas, expected):
 
 def test_the_cases_reach_every_rule_and_every_way_to_be_accepted(expected):
     errors = {outcome.error for outcome in expected if outcome.error}
-    assert {name for _, name, _ in errors} >= {*REFUSED, RESERVED[1]}
+    # The earlier schemas have no tenants.
+    assert {name for _, name, _ in errors} >= {*REFUSED, RESERVED[1]} - {"job_tenant_is_1_to_255_bytes"}
     assert {state for state, _, _ in errors} >= {"23502", "23505", "23514", "42501"}
     seen = Counter()
     for case, outcome in zip(CASES, expected, strict=True):
@@ -117,7 +118,7 @@ def test_what_changed_on_purpose_was_refused_and_is_accepted(schemas, row, error
         ("route", "NEW.entity_key) <= 512", "NEW.entity_key) <= 513"),
         ("route", "NEW.scheduled_at := NEW.run_at", "NULL"),
         ("route", "ELSE '' END", "ELSE NEW.destination END"),
-        ("route", "pg_has_role(current_setting('outbox.inserter')", "pg_has_role(current_user"),
+        ("route", "NOT pg_has_role(current_setting('outbox.inserter')", "NOT pg_has_role(current_user"),
         ("subscribers", "ORDER BY 1", "ORDER BY 1 DESC"),
         ("route", "OR NEW.priority <> 1", ""),
     ],

@@ -9,7 +9,7 @@ from tests.integration.schema.inserts import RELAYS, SETUP, Case, run
 from tests.integration.schema.test_input import REFUSED
 
 USUAL = {"topic": "order.paid", "payload": "{}"}
-TEXTS = {"topic": 255, "idempotency_key": 255, "destination": 63, "entity_key": 512}
+TEXTS = {"topic": 255, "idempotency_key": 255, "destination": 63, "entity_key": 512, "tenant": 255}
 CHARACTERS = [*map(chr, range(1, 128)), "é", "\N{KELVIN SIGN}"]
 
 # Each row differs from a usual one in one thing.

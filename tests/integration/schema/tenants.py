@@ -1,0 +1,57 @@
+"""Helpers that enable endpoints and add them, without a replica."""
+
+import asyncio
+from pathlib import Path
+
+from psycopg import sql
+
+from relay.config import load
+from relay.database.connection.pool import Database
+from relay.operator.endpoints.catalogue import sync_catalogue
+from tests.integration.schema.rows import Connection, insert, rows, value
+from tests.support.endpoints import KEY
+
+URL = "https://acme.example/hooks/path-token?query-token"
+SECTION = """
+endpoints:
+  keys: [{env: KEY}]
+  topics: {order.paid: {}, order.shipped: {}, invoice.sent: {}}
+  max_per_tenant: 3
+"""
+
+
+async def write_catalogue(dsn: str, folder: Path) -> None:
+    """Enables endpoints as `relay sync` does, although the indexes are missing."""
+    (folder / "relay.yaml").write_text(SECTION)
+    policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": dsn, "KEY": KEY}).resolved_endpoints()
+    assert policy is not None
+    async with Database(dsn, name="catalogue") as database:
+        await sync_catalogue(database, policy, generation=0, actor="ada")
+
+
+async def call(connection: Connection, function: str, **arguments: object) -> object:
+    """Calls a function of the schema with named arguments."""
+    named = sql.SQL(", ").join(sql.SQL("{} => {}").format(sql.Identifier(n), v) for n, v in arguments.items())
+    return await value(connection, sql.SQL("SELECT {}({})").format(sql.Identifier("outbox", function), named))
+
+
+async def add(connection: Connection, tenant: str = "acme", **arguments: object) -> str:
+    """Adds an endpoint, and returns its name."""
+    return str(await call(connection, "add_endpoint", **{"tenant": tenant, "url": URL, **arguments}))
+
+
+async def publish(connection: Connection, tenant: str | None, topic: str = "order.paid") -> int:
+    """Inserts a job without a destination."""
+    return await insert(connection, destination=None, tenant=tenant, topic=topic)
+
+
+async def routed(connection: Connection) -> list[tuple[str | None, str | None, str]]:
+    """Returns the destination, tenant and topic of each job."""
+    return await rows(connection, "SELECT destination, tenant, topic FROM outbox.job ORDER BY id")
+
+
+async def until_blocked(observer: Connection, waiting: Connection) -> None:
+    """Returns when a session waits for a lock, of which PostgreSQL sends no signal."""
+    async with asyncio.timeout(60):
+        while not await value(observer, "SELECT pg_blocking_pids(%s)", waiting.info.backend_pid):
+            await asyncio.sleep(0.01)

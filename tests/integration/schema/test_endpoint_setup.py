@@ -1,0 +1,179 @@
+"""What `relay migrate` and `relay sync` do for endpoints, and what a backup keeps of them."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from psycopg import errors, sql
+
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.local.sandbox import Sandbox
+from tests.integration.schema.restored import dump, restore
+from tests.integration.schema.rows import Connection, column, connected, insert, rows, subscribe, value
+from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalogue
+from tests.integration.schema.test_roles import accepted, refused
+from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.postgres import Postgres
+from tests.support.replica import Installation
+
+INDEXES = """
+SELECT indexrelid::regclass::text, indisvalid FROM pg_index
+ WHERE indexrelid IN (to_regclass('outbox.job_tenant'), to_regclass('outbox.job_endpoint_due')) ORDER BY 1
+"""
+BUILT = [("outbox.job_endpoint_due", True), ("outbox.job_tenant", True)]
+TOPICS = "SELECT name FROM outbox.topic ORDER BY name"
+
+
+@pytest.fixture
+async def owner(copy: str) -> AsyncIterator[Connection]:
+    async with connected(copy) as connection:
+        yield connection
+
+
+@pytest.fixture
+def installation(sandbox: Sandbox, tmp_path: Path, copy: str) -> Installation:
+    """A configuration with endpoints, which has been neither migrated nor synced."""
+    installation = Installation(sandbox, tmp_path, copy)
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure({"billing": {"url": "https://billing.example/"}}, endpoints=SECTION)
+    return installation
+
+
+async def assert_sync_is_refused(installation: Installation, owner: Connection, why: str) -> None:
+    done = await installation.command("sync")
+    assert (done.code != 0, why in done.error) == (True, True), done.error
+    assert await column(owner, "SELECT name FROM outbox.destination") == []
+
+
+async def test_the_check_accepts_the_indexes_that_only_endpoints_get(
+    installation: Installation, owner: Connection
+) -> None:
+    assert await rows(owner, INDEXES) == []
+    assert (await installation.command("migrate")).code == 0
+    assert await rows(owner, INDEXES) == BUILT
+    checked = await installation.command("check", "--schema")
+    assert checked.code == 0, checked.output
+
+
+async def test_an_interrupted_build_is_repaired(copy: str, installation: Installation, owner: Connection) -> None:
+    async with connected(copy) as builder, connected(copy) as producer, producer.transaction():
+        await insert(producer)
+        build = asyncio.create_task(builder.execute("CREATE INDEX CONCURRENTLY job_tenant ON outbox.job (tenant, id)"))
+        await until_blocked(owner, builder)
+        await builder.cancel_safe()
+        with pytest.raises(errors.QueryCanceled):
+            await build
+    assert await rows(owner, INDEXES) == [("outbox.job_tenant", False)]
+    await assert_sync_is_refused(installation, owner, "run `relay migrate`")
+    await migrate(copy, endpoints=True)
+    assert await rows(owner, INDEXES) == BUILT
+
+
+async def test_sync_is_refused_without_the_indexes(installation: Installation, owner: Connection) -> None:
+    await assert_sync_is_refused(installation, owner, "endpoints need two more indexes: run `relay migrate`")
+    assert await column(owner, TOPICS) == []
+
+
+async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
+    copy: str, installation: Installation, owner: Connection
+) -> None:
+    await migrate(copy, endpoints=True)
+    await owner.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, knows_rules)"
+        " VALUES ('old', '0.1.0', now(), now() + interval '1 hour', '{}', true)"
+    )
+    await assert_sync_is_refused(installation, owner, "replicas of an earlier release run (old)")
+    assert await column(owner, TOPICS) == []
+    await owner.execute("UPDATE outbox.replica SET seen_at = now() - interval '16 s'")
+    assert (await installation.command("sync")).code == 0
+    assert await column(owner, TOPICS) == ["invoice.sent", "order.paid", "order.shipped"]
+
+
+async def test_sync_is_refused_with_a_lower_generation(installation: Installation, owner: Connection) -> None:
+    await enable(installation, {"topics": {"newer": {}}}, registry={"generation": 2})
+    installation.configure({}, endpoints=SECTION, registry={"generation": 1})
+    await assert_sync_is_refused(installation, owner, "the catalogue has generation 2")
+    assert await column(owner, TOPICS) == ["newer"]
+
+
+@pytest.mark.parametrize("role", ["outbox_endpoints", "outbox_reader"])
+async def test_a_role_reads_an_endpoints_state_but_no_credential(
+    copy: str, owner: Connection, tmp_path: Path, role: str
+) -> None:
+    await migrate(copy, endpoints=True)
+    await write_catalogue(copy, tmp_path)
+    await add(owner, headers='{"A": "a-token"}', secret="a-secret-token")
+    names = await column(owner, "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.endpoint'::regclass")
+    await owner.execute(f"SET ROLE {role}".encode())
+    readable = {
+        name: await value(owner, query)
+        for name in names
+        if not await refused(
+            owner, query := sql.SQL("SELECT {}::text FROM outbox.endpoint").format(sql.Identifier(name))
+        )
+    }
+    assert readable.keys() >= {"name", "tenant", "origin", "state"}
+    assert not readable.keys() & {"sealed", "unsealed"}
+    assert "token" not in str(readable)
+
+
+async def test_the_applications_role_changes_endpoints_only_through_the_functions(
+    copy: str, owner: Connection, tmp_path: Path
+) -> None:
+    await migrate(copy, endpoints=True)
+    await write_catalogue(copy, tmp_path)
+    await owner.execute("SET ROLE outbox_endpoints")
+    name = await add(owner)
+    await call(owner, "change_endpoint", tenant="acme", name=name, state="paused")
+    others = [
+        "UPDATE outbox.endpoint SET state = 'active'",
+        "DELETE FROM outbox.endpoint",
+        "INSERT INTO outbox.endpoint DEFAULT VALUES",
+        "INSERT INTO outbox.topic DEFAULT VALUES",
+        "UPDATE outbox.endpoint_setting SET insecure_http = true",
+        "SELECT payload FROM outbox.job",
+        "INSERT INTO outbox.job (topic, payload) VALUES ('x', '{}')",
+    ]
+    assert await accepted(owner, others) == []
+    assert await call(owner, "delete_endpoint", tenant="acme", name=name)
+
+
+async def test_enqueue_ordered_keeps_its_grants_when_it_gains_the_tenant(new_database: str) -> None:
+    grants = """
+        SELECT a.grantee::regrole::text, a.is_grantable FROM pg_proc p, aclexplode(p.proacl) a
+         WHERE p.oid = 'outbox.enqueue_ordered'::regproc ORDER BY 1
+    """
+    await migrate(new_database, migrations()[:42])
+    async with connected(new_database) as connection:
+        await connection.execute("GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO schema_reader WITH GRANT OPTION")
+        before = await rows(connection, grants)
+        await migrate(new_database)
+        assert await rows(connection, grants) == before
+        assert ("schema_reader", True) in before
+
+
+@pytest.mark.parametrize("data_only", [False, True], ids=["everything", "data only"])
+async def test_a_dump_with_endpoints_and_their_jobs_is_restored_whole(
+    postgres: Postgres, copy: str, owner: Connection, new_database: str, tmp_path: Path, *, data_only: bool
+) -> None:
+    await migrate(copy, endpoints=True)
+    await write_catalogue(copy, tmp_path)
+    await subscribe(owner, "billing", "order.*")
+    _, deleted = await add(owner), await add(owner)
+    await owner.execute("UPDATE outbox.endpoint SET unsealed = NULL, key_id = 'k', sealed = '\\x00ff'")
+    await add(owner, "globex", topics="{order.paid}")
+    for tenant in ("acme", "globex", None):
+        for topic in ("order.paid", "invoice.sent", "internal"):
+            await publish(owner, tenant, topic)
+    await call(owner, "delete_endpoint", tenant="acme", name=deleted)
+    if data_only:
+        await migrate(new_database, endpoints=True)
+    dump(postgres, copy, tmp_path / "dump", *(("--data-only", "--exclude-table=outbox.migration") if data_only else ()))
+    restore(postgres, tmp_path / "dump", new_database)
+    async with connected(new_database) as after:
+        for table in ("job", "endpoint", "endpoint_chore", "endpoint_setting", "topic", "operation"):
+            query = sql.SQL("SELECT to_jsonb(t)::text FROM {} t ORDER BY 1").format(sql.Identifier("outbox", table))
+            assert await rows(after, query) == await rows(owner, query) != []
+        assert await rows(after, INDEXES) == BUILT
