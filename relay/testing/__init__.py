@@ -13,6 +13,7 @@ import pytest
 from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
 from relay.testing.database import Destinations, libpq_dsn, turn
+from relay.testing.endpoints import Endpoints
 from relay.testing.fixture import Outbox as Outbox  # for the annotations of tests
 
 
@@ -29,11 +30,17 @@ def outbox_destinations() -> Destinations:
 
 
 @pytest.fixture(scope="session")
-def _outbox(outbox_dsn: str, outbox_destinations: Destinations) -> Iterator[Outbox]:
+def outbox_endpoints() -> Endpoints:
+    """The topics that tenants' endpoints can receive, or keys of the section `endpoints`. Replace it to test them."""
+    return []
+
+
+@pytest.fixture(scope="session")
+def _outbox(outbox_dsn: str, outbox_destinations: Destinations, outbox_endpoints: Endpoints) -> Iterator[Outbox]:
     with (
         _explained(),
         Sandbox() as sandbox,
-        contextlib.closing(Outbox(libpq_dsn(outbox_dsn), sandbox, outbox_destinations)) as started,
+        contextlib.closing(Outbox(libpq_dsn(outbox_dsn), sandbox, outbox_destinations, outbox_endpoints)) as started,
     ):
         yield started
 

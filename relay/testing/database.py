@@ -8,9 +8,11 @@ from typing import Any, NamedTuple
 
 import psycopg
 from psycopg import errors
+from psycopg.types.json import Jsonb
 
 from relay.config.dsn import dsn_fault
 from relay.errors import RelayError
+from relay.rules.topics import patterns_of
 
 _SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
 _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
@@ -32,6 +34,7 @@ class Job(NamedTuple):
     entity_key: str | None
     discard_reason: str | None
     superseded_by: int | None
+    tenant: str | None
 
 
 def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
@@ -83,16 +86,26 @@ class Jobs:
     Its methods raise psycopg's LockNotAvailable if a table stays locked for a second.
     """
 
-    def __init__(self, dsn: str, destinations: Destinations) -> None:
+    def __init__(self, dsn: str, destinations: Destinations, endpoints: Mapping[str, Any]) -> None:
         self._connection = _connect(dsn)
         self._destinations = destinations
+        self._endpoints = endpoints
         self._newest: dict[str, object] = {}
+        self._earlier_endpoints: list[str] = []
 
     def begin(self) -> None:
         """Registers the destinations anew. Raises psycopg's UndefinedTable if the schema is missing."""
         self._register(reset=True)
         [(newest_id, newest_at)] = self._run("newest")
         self._newest = {"newest_id": newest_id, "newest_at": newest_at}
+        if self._endpoints:
+            self._earlier_endpoints = [name for (name,) in self._run("endpoints")]
+
+    def add_endpoint(self, tenant: str, url: str, topics: Sequence[str], secret: str) -> str:
+        """Adds an endpoint and returns its name. Raises psycopg's CheckViolation for an invalid argument."""
+        self._register(reset=False)
+        [(name,)] = self._run("add_endpoint", tenant=tenant, url=url, topics=list(topics), secret=secret)
+        return str(name)
 
     def owns(self, job_id: int | None, key: str | None) -> bool:
         """Whether this job is one of them."""
@@ -109,9 +122,11 @@ class Jobs:
         self._run("route")
 
     def delete_undelivered(self) -> None:
-        """Deletes those that are not delivered, unless the schema is gone."""
+        """Deletes those that are not delivered, and the endpoints that were added, unless the schema is gone."""
         with contextlib.suppress(errors.UndefinedTable):
             self._run("delete")
+            if self._endpoints:
+                self._run("delete_endpoints", earlier=self._earlier_endpoints)
 
     def close(self) -> None:
         """Closes the connection."""
@@ -120,6 +135,9 @@ class Jobs:
     def _register(self, *, reset: bool) -> None:
         for name, settings in settings_of(self._destinations).items():
             self._run("register", name=name, topics=list(settings["topics"]), reset=reset)
+        if self._endpoints:
+            topics = [{"name": name, "patterns": patterns_of(name)} for name in self._endpoints["topics"]]
+            self._run("catalogue", topics=Jsonb(topics), max_per_tenant=self._endpoints["max_per_tenant"])
 
     def _run(self, statement: str, /, **values: object) -> list[Any]:
         with self._connection.transaction():

@@ -6,9 +6,10 @@ import os
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from email.message import Message
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 import pytest
@@ -16,18 +17,22 @@ from psycopg import errors
 
 from relay.errors import RelayError
 from relay.local.listen import Behaviour, Listener, refusal
-from relay.local.received import Received, number
+from relay.local.received import VALID, Received, number
 from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer
+from relay.model.endpoint import is_endpoint
 from relay.rules.discard import described
 from relay.rules.signing import secret_bytes
 from relay.testing.database import Destinations, Job, Jobs
+from relay.testing.endpoints import PATH, Endpoints, path_of, section_of
 from relay.testing.replica import Replica
 
 POLL_S = 0.02
 
 _LOCKED = "an open transaction locks the outbox: does the test, or its fixture, truncate a table without a commit?"
 _FINISHED = {"done", "discarded"}
+
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,7 +48,8 @@ class _Planned(Behaviour):
             return Answer(204, {}, b"")
         if self.statuses:
             return refusal(self.statuses.popleft(), "planned by fail_next")
-        return Behaviour.answer(self, path, headers, body, signature)
+        # An endpoint that the application has added has a secret of its own.
+        return Behaviour.answer(self, path, headers, body, VALID if path.startswith(PATH) else signature)
 
 
 class Outbox:
@@ -52,13 +58,14 @@ class Outbox:
     The relay delivers only between `begin` and `end`, so that it takes no job of another test process.
     """
 
-    def __init__(self, dsn: str, sandbox: Sandbox, destinations: Destinations) -> None:
+    def __init__(self, dsn: str, sandbox: Sandbox, destinations: Destinations, endpoints: Endpoints = ()) -> None:
         self.timeout_s = 10.0
         #: The signing secret, for a receiver under test.
         self.secret = "whsec_" + base64.b64encode(os.urandom(32)).decode()
         self._keys = (secret_bytes(self.secret),)
         self._dsn = dsn
         self._destinations = destinations
+        self._endpoints = section_of(endpoints)
         # Its lock also guards `_jobs`, which the receiver's threads use.
         self._arrived = threading.Condition()
         self._jobs: Jobs | None = None
@@ -68,20 +75,22 @@ class Outbox:
         self._planned: deque[int] = deque()
         self._listener = Listener(0, Behaviour(), self._record)
         try:
-            self._replica = Replica(sandbox, dsn, self.secret, self._listener.url, destinations)
+            self._replica = Replica(sandbox, dsn, self.secret, self._listener.url, destinations, self._endpoints)
         except BaseException:
             self._listener.server_close()
             raise
         threading.Thread(target=self._listener.run, daemon=True).start()
 
     def delivered(self, topic: str) -> Received:
-        """Waits for the next delivery with this topic that was answered 2xx, and returns it."""
+        """Waits for the next delivery with this topic that a destination has answered 2xx, and returns it."""
         with self._arrived:
             self._wait(lambda: self._next(topic) is not None)
             if (found := self._next(topic)) is not None:
                 self._deliveries.remove(found)
                 return found
-            others = ", ".join(str(each.topic) for each in self._deliveries) or "nothing"
+            others = (
+                ", ".join(str(each.topic) for each in self._deliveries if not each.path.startswith(PATH)) or "nothing"
+            )
             pytest.fail(f"no {topic} within {self.timeout_s:g} s; delivered: {others}; {self._state()}", pytrace=False)
 
     def discarded(self, topic: str) -> Job:
@@ -98,6 +107,35 @@ class Outbox:
                 pytest.fail(f"no {topic} was discarded within {self.timeout_s:g} s; {self._state()}", pytrace=False)
             self._reported.add(found[0].id)
             return found[0]
+
+    def endpoint_url(self, tenant: str) -> str:
+        """Returns the URL for a tenant's endpoint that the application under test adds itself."""
+        if not self._endpoints:
+            pytest.fail("define a session fixture outbox_endpoints that returns the customers' topics", pytrace=False)
+        return self._listener.url + path_of(tenant)
+
+    def add_endpoint(self, tenant: str, topics: Sequence[str] = ("*",)) -> str:
+        """Adds an endpoint that is signed with `secret`, until the end of the test. Returns its name."""
+        url = self.endpoint_url(tenant)
+        with self._arrived:
+            try:
+                return _patiently(lambda: self._current().add_endpoint(tenant, url, topics, self.secret))
+            except errors.CheckViolation as error:
+                raise pytest.fail.Exception(str(error.diag.message_primary), pytrace=False) from None
+
+    def received_by(self, tenant: str) -> list[Received]:
+        """Waits until no job of this test waits for an endpoint of the tenant. Returns what they have answered 2xx."""
+        path = urlsplit(self.endpoint_url(tenant)).path
+
+        def settled() -> bool:
+            self._current().repair()
+            jobs = (job for job in self._current().read() if job.tenant == tenant)
+            return all(job.status in _FINISHED for job in jobs if is_endpoint(job.destination or ""))
+
+        with self._arrived:
+            if not self._wait(settled):
+                pytest.fail(f"jobs wait for {tenant} after {self.timeout_s:g} s; {self._state()}", pytrace=False)
+            return [each for each in self._accepted() if each.path == path]
 
     def fail_next(self, status: int = 500, *, times: int = 1) -> None:
         """Answers the next requests with this status."""
@@ -118,7 +156,7 @@ class Outbox:
     def begin(self) -> None:
         """Forgets the deliveries and jobs of earlier tests, and starts to deliver. Raises RelayError."""
         with contextlib.ExitStack() as cleanup:
-            jobs = cleanup.enter_context(contextlib.closing(Jobs(self._dsn, self._destinations)))
+            jobs = cleanup.enter_context(contextlib.closing(Jobs(self._dsn, self._destinations, self._endpoints)))
             try:
                 _patiently(jobs.begin)
             except errors.UndefinedTable:
@@ -178,8 +216,10 @@ class Outbox:
         return received.as_text()
 
     def _next(self, topic: str) -> Received | None:
-        accepted = (each for each in self._deliveries if each.status and 200 <= each.status <= 299)
-        return next((each for each in accepted if each.topic == topic), None)
+        return next((each for each in self._accepted() if each.topic == topic and not each.path.startswith(PATH)), None)
+
+    def _accepted(self) -> list[Received]:
+        return [each for each in self._deliveries if each.status and 200 <= each.status <= 299]
 
     def _state(self) -> str:
         """Says what is known about the jobs of this test."""
@@ -195,17 +235,17 @@ class Outbox:
 
 def _described(job: Job) -> str:
     if job.destination is None:
-        return f"job {job.id} ({job.topic}) is {job.status}: no topic in outbox_destinations matches"
+        endpoints = "" if job.tenant is None else f", and no endpoint of {job.tenant} gets it"
+        return f"job {job.id} ({job.topic}) is {job.status}: no topic in outbox_destinations matches{endpoints}"
     why = f": {job.detail}" if job.detail else ""
     if job.discard_reason:
         why = f" as {described(job.discard_reason, job.superseded_by)}"
     return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{why}"
 
 
-def _patiently(step: Callable[[], None]) -> None:
+def _patiently(step: Callable[[], _Result]) -> _Result:
     """Tries for ten seconds to get the locks that `step` needs."""
     for _ in range(10):
         with contextlib.suppress(errors.LockNotAvailable):
-            step()
-            return
+            return step()
     raise RelayError(_LOCKED)

@@ -4,12 +4,14 @@ import json
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from relay.errors import RelayError
 from relay.local.commands import environment, run_command
 from relay.local.sandbox import Sandbox, last_lines
 from relay.testing.database import Destinations, forget_truncated, settings_of, turn
+from relay.testing.endpoints import KEY, KEY_VARIABLE
 
 _TIMEOUT_S = 60.0
 _POLL_S = 0.005
@@ -24,10 +26,19 @@ _SECRET_VARIABLE = "OUTBOX_TEST_SECRET"  # noqa: S105 - a name
 class Replica:
     """Migrates the database and runs `relay run`, at first without destinations. Raises RelayError if that fails."""
 
-    def __init__(self, sandbox: Sandbox, dsn: str, secret: str, url: str, destinations: Destinations) -> None:
+    def __init__(
+        self,
+        sandbox: Sandbox,
+        dsn: str,
+        secret: str,
+        url: str,
+        destinations: Destinations,
+        endpoints: Mapping[str, Any],
+    ) -> None:
         self._sandbox = sandbox
         self._url = url
-        self._environment = environment(sandbox, **{_DSN_VARIABLE: dsn, _SECRET_VARIABLE: secret})
+        self._endpoints = endpoints
+        self._environment = environment(sandbox, **{_DSN_VARIABLE: dsn, _SECRET_VARIABLE: secret, KEY_VARIABLE: KEY})
         self._log = sandbox.path / "relay.log"
         self._read_bytes = 0
         self._served: Destinations = {}
@@ -63,6 +74,7 @@ class Replica:
                 name: {"url": f"{self._url}/{name}", "secrets": [{"env": _SECRET_VARIABLE}], **settings}
                 for name, settings in settings_of(destinations).items()
             },
+            **({"endpoints": self._endpoints} if self._endpoints else {}),
         }
         # The replica also reads the file on its own, and must not find half of it.
         written = self._sandbox.path / "next.yaml"

@@ -10,7 +10,7 @@ SELECT j.id, j.topic, j.status, j.destination,
          WHERE a.job_id = j.id AND a.failed_at >= j.created_at
          ORDER BY a.claim DESC
          LIMIT 1),
-       j.entity_key, j.discard_reason, j.superseded_by
+       j.entity_key, j.discard_reason, j.superseded_by, j.tenant
   FROM outbox.job j
  WHERE j.id > %(newest_id)s OR j.created_at > %(newest_at)s
  ORDER BY j.id

@@ -44,6 +44,40 @@ def test_only_its_own_events_arrive(outbox, number):
     assert [(each.entity_key, each.attempt) for each in arrived] == [(f"order-{number}", n) for n in (2, 1, 1)]
     outbox.nothing_waits()
 """
+TENANTS = """
+import pytest
+
+INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, payload) VALUES (%s, %s, 'order-1', '{}')"
+
+
+@pytest.fixture(autouse=True)
+def application(outbox, outbox_dsn):
+    outbox.timeout_s = 60
+    with psycopg.connect(outbox_dsn, autocommit=True) as connection:
+        yield connection
+
+
+def test_the_application_adds_an_endpoint(outbox, application):
+    assert application.execute("SELECT FROM outbox.endpoint").fetchall() == []
+    application.execute("SELECT outbox.add_endpoint('Zoë/1', %s)", [outbox.endpoint_url("Zoë/1")])
+    application.cursor().executemany(INSERT, [("Zoë/1", each) for each in ("order.shipped", "internal", "order.paid")])
+    assert [(each.topic, each.sequence) for each in outbox.received_by("Zoë/1")] == [
+        ("order.shipped", None), ("order.paid", None)
+    ]
+
+
+def test_the_catalogue_is_back_after_a_truncation(outbox, application):
+    application.execute("TRUNCATE outbox.topic")
+    application.execute("TRUNCATE outbox.endpoint_setting")
+    outbox.add_endpoint("acme", ["order.shipped"])
+    application.cursor().executemany(INSERT, [("acme", "order.paid"), ("acme", "order.shipped")])
+    assert [(each.topic, each.signature) for each in outbox.received_by("acme")] == [("order.shipped", "valid")]
+
+
+def test_an_unknown_topic_is_explained(outbox):
+    with pytest.raises(pytest.fail.Exception, match="topics: 'internal' matches no topic of the catalogue"):
+        outbox.add_endpoint("acme", ["internal"])
+"""
 CLEAN = """
 
 @pytest.fixture(autouse=True)
@@ -101,6 +135,19 @@ def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
     libpq = {"PGHOST": parts["host"], "PGPORT": parts["port"], "PGUSER": parts["user"], "PGDATABASE": parts["dbname"]}
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database, **libpq)
     assert printed.splitlines()[-1].startswith("3 passed"), printed
+
+
+def test_the_code_for_tenants_passes_and_leaves_nothing_to_the_next_test(new_database: str, tmp_path: Path) -> None:
+    conftest, catalogue, tests = (snippet("docs/produce/testing.md", n) for n in ("conftest", "catalogue", "tenants"))
+    (tmp_path / "conftest.py").write_text(conftest + catalogue)
+    (tmp_path / "test_tenants.py").write_text(tests + TENANTS)
+    printed = run_pytest(tmp_path, TEST_DATABASE=new_database)
+    assert printed.splitlines()[-1].startswith("4 passed"), printed
+
+
+def test_an_endpoint_without_a_catalogue_is_explained(outbox: "Outbox") -> None:
+    with pytest.raises(pytest.fail.Exception, match="define a session fixture outbox_endpoints"):
+        outbox.add_endpoint("acme")
 
 
 def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_database: str, tmp_path: Path) -> None:

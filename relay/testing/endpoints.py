@@ -1,0 +1,42 @@
+"""The section `endpoints` of a test's relay, and the URLs at which the plugin receives for tenants."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+from urllib.parse import quote
+
+from relay.config.endpoints import EndpointsSection
+from relay.errors import RelayError
+
+#: The topics of the catalogue, or keys of the section `endpoints`. If it is empty, there are no endpoints.
+Endpoints = Sequence[str] | Mapping[str, Any]
+
+KEY_VARIABLE = "OUTBOX_TEST_KEY"
+#: The same in all test processes, because the replica of any of them may encrypt an endpoint, or deliver to it.
+KEY = "00" * 32
+#: No configured destination has a path that begins like this.
+PATH = "/tenants/"
+
+
+def section_of(endpoints: Endpoints) -> dict[str, Any]:
+    """Returns the section, or an empty one. It allows only this machine, so that no test reaches a customer."""
+    if isinstance(endpoints, str):
+        raise RelayError("outbox_endpoints: expected a list of topics, not one text")
+    if not endpoints:
+        return {}
+    stated = dict(endpoints) if isinstance(endpoints, Mapping) else {"topics": endpoints}
+    topics = stated.get("topics", {})
+    return {
+        "retry": {"base_s": 0.1, "cap_s": 1},
+        "probe_cap_s": 1,
+        "max_per_tenant": EndpointsSection().max_per_tenant,
+        **stated,
+        "topics": topics if isinstance(topics, Mapping) else {name: {} for name in topics},
+        "keys": [{"env": KEY_VARIABLE}],
+        "egress": ["127.0.0.0/8", "::1/128"],
+        "insecure_http": True,
+    }
+
+
+def path_of(tenant: str) -> str:
+    """Returns the path of a tenant's endpoints."""
+    return f"{PATH}{quote(tenant, safe='')}/hooks"
