@@ -60,8 +60,8 @@ $(SITE): $(DEMO) requirements-site.txt
 
 ### Every day
 
-demo: $(DEMO) ## run the demo for SECONDS=30; JSON=1 ends with a line of JSON
-	@$(BIN)/relay demo --seconds $(SECONDS) $(if $(JSON),--json)
+demo: $(DEMO) ## run the demo for SECONDS=30; TENANTS=1: customers' endpoints; JSON=1 ends with a line of JSON
+	@$(BIN)/relay demo --seconds $(SECONDS) $(if $(TENANTS),--tenants) $(if $(JSON),--json)
 
 stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until Ctrl-C
 	@$(BIN)/python -m relay.local.stand
@@ -255,7 +255,7 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --python-vers
 requirements: $(UV) ## renew every requirements*.txt; UPGRADE=1 takes the newest versions
 	$(COMPILE) $(if $(UPGRADE),--upgrade) pyproject.toml --all-extras --group dev -o requirements-dev.txt
 	$(COMPILE) pyproject.toml --extra demo --group build -c requirements-dev.txt -o requirements-demo.txt
-	$(COMPILE) pyproject.toml --extra ed25519 -c requirements-dev.txt -o requirements.txt
+	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints -c requirements-dev.txt -o requirements.txt
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o tests/bench/peers/requirements.txt
 

@@ -3,13 +3,17 @@
 import asyncio
 import base64
 import json
+import os
 import re
 import secrets
 import signal
 import subprocess
 import sys
+import time
+from collections.abc import Callable
 from pathlib import Path
 
+from relay.demo.producer import Connection
 from relay.demo.report import POISON, SUBSCRIPTIONS, Arrival
 from relay.errors import RelayError
 from relay.local.commands import environment, run_command
@@ -21,31 +25,31 @@ POLL_S = 0.02
 # Some requests fail, every answer takes a while, and the poisoned job is always refused.
 RECEIVER = ("--fail=3%", "--delay=10ms", f"--refuse={POISON}")
 
+LISTENING = b"SELECT FROM pg_stat_activity WHERE query = 'LISTEN outbox'"
+
 Process = subprocess.Popen[bytes]
 
 
 class Fleet:
     """Starts, kills and stops the processes; the sandbox ends any that are left."""
 
-    def __init__(self, sandbox: Sandbox, dsn: str) -> None:
+    def __init__(self, sandbox: Sandbox, dsn: str, **variables: str) -> None:
         self.replicas: dict[str, Process] = {}
         self._sandbox = sandbox
         self._dsn = dsn
         self._record = self._log("receiver")
         self._read_bytes = 0
         self._receiver: Process | None = None
-        signing_secrets = {
-            secret_variable(name): "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
-            for name in SUBSCRIPTIONS
-        }
-        self._environment = environment(sandbox, **signing_secrets)
+        self._parent = os.getppid()
+        signing_secrets = {secret_variable(name): new_secret() for name in SUBSCRIPTIONS}
+        self._environment = environment(sandbox, **signing_secrets, **variables)
 
     def command(self, *arguments: str) -> None:
         """Runs a relay command to its end. Raises RelayError with its output if it fails."""
         run_command(self._sandbox, self._environment, *arguments)
 
-    async def start_receiver(self) -> None:
-        """Starts the receiver, and writes a configuration that delivers to its port."""
+    async def start_receiver(self, configure: Callable[[str, str], dict[str, object]]) -> None:
+        """Starts the receiver, and writes the configuration that `configure` makes of the DSN and its URL."""
         argv = [sys.executable, "-m", "relay", "listen", "--port=0", "--json", *RECEIVER]
         argv += [f"--secret=env:{secret_variable(name)}" for name in SUBSCRIPTIONS]
         self._receiver = self._sandbox.start(argv, log=self._record, env=self._environment)
@@ -57,7 +61,18 @@ class Fleet:
         config = self._sandbox.path / "relay.yaml"
         config.touch(mode=0o600)
         # JSON is valid YAML.
-        config.write_text(json.dumps(configuration(self._dsn, url), indent=2))
+        config.write_text(json.dumps(configure(self._dsn, url), indent=2))
+
+    async def start_replicas(self, connection: Connection, *names: str) -> None:
+        """Starts replicas and waits until they listen, so that no latency includes their start-up."""
+        for name in names:
+            self.start_replica(name)
+        give_up = time.monotonic() + START_TIMEOUT_S
+        while (listening := (await connection.execute(LISTENING)).rowcount) < len(names):
+            self.check()
+            if time.monotonic() > give_up:
+                raise RelayError(f"only {listening} of {len(names)} replicas listen after {START_TIMEOUT_S:.0f} s")
+            await asyncio.sleep(POLL_S)
 
     def start_replica(self, name: str) -> None:
         """Starts `relay run` as the replica `name`."""
@@ -83,6 +98,8 @@ class Fleet:
 
     def check(self) -> None:
         """Raises RelayError if a process has exited unexpectedly."""
+        if os.getppid() != self._parent:
+            raise RelayError("the process that started the demo has exited")
         for name, process in self.replicas.items():
             _check_running(name, process, self._log(name))
         if self._receiver is not None:
@@ -126,6 +143,11 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
             for name, topics in SUBSCRIPTIONS.items()
         },
     }
+
+
+def new_secret() -> str:
+    """Returns a random signing secret."""
+    return "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
 
 
 def secret_variable(destination: str) -> str:

@@ -1,7 +1,6 @@
 """`relay demo`: a shop, a receiver and two replicas on a private PostgreSQL; one replica is killed half-way."""
 
 import asyncio
-import os
 import signal
 import time
 from dataclasses import dataclass, field
@@ -10,11 +9,12 @@ from json import dumps
 import psycopg
 from psycopg.rows import TupleRow
 
-from relay.demo.fleet import Fleet
+from relay.demo.fleet import Fleet, configuration
 from relay.demo.producer import Producer, open_shop
 from relay.demo.report import Row, Summary, Tally, job_states
+from relay.demo.tenants.report import Summary as TenantsSummary
+from relay.demo.tenants.story import Story
 from relay.demo.view import View, open_view
-from relay.errors import RelayError
 from relay.local.postgres import Postgres, unset_libpq_variables
 from relay.local.sandbox import Sandbox
 from relay.rules.text import counted
@@ -26,7 +26,6 @@ QUIET_S = 4.0
 VICTIM = "replica-1"
 INTERRUPTED = 130
 
-LISTENING = "SELECT count(*) FROM pg_stat_activity WHERE query = 'LISTEN outbox'"
 ROWS = "SELECT id, destination, entity_key, idempotency_key, status FROM outbox.job"
 STATUSES = "SELECT status, count(*) FROM outbox.job GROUP BY status"
 RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND starts_with(locked_by, %s)"
@@ -34,11 +33,12 @@ RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND starts_w
 Connection = psycopg.AsyncConnection[TupleRow]
 
 
-def run(seconds: int, json: bool) -> int:  # noqa: FBT001 - the command's flag
+def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT001 - the command's flag
     """Runs the demo for `seconds`, and up to 30 s more until every job has been delivered; returns the exit code.
 
     0: nothing lost, no job out of order, every signature verified, and only the poisoned job dead. 1: a promise was
     broken. 130: interrupted. With `json` the last line is the summary as a JSON object. Raises RelayError.
+    With `tenants` it tells the story of `relay.demo.tenants` instead.
     """
     # A script's background job inherits SIGINT as ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -47,7 +47,8 @@ def run(seconds: int, json: bool) -> int:  # noqa: FBT001 - the command's flag
         with Sandbox() as sandbox:
             print("starting PostgreSQL, two replicas, a receiver and a shop ...", flush=True)
             with Postgres(sandbox) as postgres, open_view(plain=json) as view:
-                summary = asyncio.run(Demo(sandbox, postgres, view, seconds).run())
+                story = (Story if tenants else Demo)(sandbox, postgres, view, seconds)
+                summary: Summary | TenantsSummary = asyncio.run(story.run())
     except KeyboardInterrupt:
         print("interrupted; every process was stopped and every file removed", flush=True)
         return INTERRUPTED
@@ -72,12 +73,12 @@ class Demo:
         """Runs the demo and returns its summary."""
         dsn = self.postgres.create_database("demo")
         fleet = Fleet(self.sandbox, dsn)
-        await fleet.start_receiver()
+        await fleet.start_receiver(configuration)
         fleet.command("migrate")
         fleet.command("sync")
         await open_shop(dsn)
         async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-            await self._start_replicas(fleet, connection)
+            await fleet.start_replicas(connection, VICTIM, "replica-2")
             start_s = time.monotonic()
             quiet_s = min(QUIET_SHARE * self.seconds, QUIET_S)
             producer = Producer(dsn, self.tally, start_s + self.seconds - quiet_s)
@@ -94,27 +95,13 @@ class Demo:
                 postgres=await _value(connection, "SHOW server_version"),
             )
 
-    async def _start_replicas(self, fleet: Fleet, connection: Connection) -> None:
-        """Starts two replicas and waits until they listen, so that no latency includes their start-up."""
-        for name in (VICTIM, "replica-2"):
-            fleet.start_replica(name)
-        give_up = time.monotonic() + GRACE_S
-        while (listening := int(await _value(connection, LISTENING))) < len(fleet.replicas):
-            fleet.check()
-            if time.monotonic() > give_up:
-                raise RelayError(f"only {listening} of {len(fleet.replicas)} replicas listen after {GRACE_S:.0f} s")
-            await asyncio.sleep(TICK_S / 10)
-
     async def _watch(self, fleet: Fleet, connection: Connection, start_s: float, writers: asyncio.Task[None]) -> None:
         """Shows the progress, kills a replica half-way, and returns when every job is finished or the time is up."""
         killed = False
-        parent = os.getppid()
         while True:
             fleet.check()
             if writers.done():
                 writers.result()
-            if os.getppid() != parent:
-                raise RelayError("the process that started the demo has exited")
             self._collect(fleet)
             elapsed_s = time.monotonic() - start_s
             if not killed and elapsed_s >= self.seconds / 2:
@@ -151,7 +138,7 @@ class Demo:
         return "unfinished" not in job_states(await _rows(connection)).values()
 
 
-def print_summary(summary: Summary) -> None:
+def print_summary(summary: Summary | TenantsSummary) -> None:
     """Prints each number of the summary on a line."""
     print()
     for name, value in summary.as_json().items():

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Protocol
 
-from rich.console import Group
+from rich.console import Group, RenderableType
 from rich.live import Live
 from rich.table import Table
 from rich.text import Text
@@ -21,6 +21,9 @@ class View(Protocol):
     def show(self, elapsed_s: float, tally: Tally, jobs: Mapping[str, int]) -> None:
         """Shows the state after `elapsed_s` seconds; `jobs` has the number of jobs by status."""
 
+    def draw(self, elapsed_s: float, headline: str, *details: RenderableType) -> None:
+        """Shows any state after `elapsed_s` seconds, with the details if there is room for them."""
+
     def note(self, text: str) -> None:
         """Reports an event."""
 
@@ -33,9 +36,13 @@ class Lines:
 
     def show(self, elapsed_s: float, tally: Tally, jobs: Mapping[str, int]) -> None:
         """Prints the state if a second has passed since the last line."""
+        self.draw(elapsed_s, _headline(tally, jobs))
+
+    def draw(self, elapsed_s: float, headline: str, *_details: RenderableType) -> None:
+        """Prints the headline if a second has passed since the last line."""
         if elapsed_s >= self._next_s:
             self._next_s = int(elapsed_s) + 1.0
-            print(f"{int(elapsed_s):>4} s  {_headline(tally, jobs)}", flush=True)
+            print(f"{int(elapsed_s):>4} s  {headline}", flush=True)
 
     def note(self, text: str) -> None:
         """Prints the event."""
@@ -63,14 +70,13 @@ class Screen:
             refused = tally.requests[name] - accepted
             table.add_row(name, " ".join(topics), f"{accepted}", f"{refused}", f"{self._rates[name]:.0f}")
         order = "order kept" if tally.inversions == 0 else f"ORDER BROKEN {counted(tally.inversions, 'time')}"
-        self._live.update(
-            Group(
-                Text(f"{elapsed_s:.0f} s  {_headline(tally, jobs)}"),
-                table,
-                Text(order, style="green" if tally.inversions == 0 else "bold red"),
-                *(Text(note, style="yellow") for note in self._notes),
-            )
-        )
+        style = "green" if tally.inversions == 0 else "bold red"
+        self.draw(elapsed_s, _headline(tally, jobs), table, Text(order, style=style))
+
+    def draw(self, elapsed_s: float, headline: str, *details: RenderableType) -> None:
+        """Draws the headline, the details and the events so far."""
+        notes = (Text(note, style="yellow") for note in self._notes)
+        self._live.update(Group(Text(f"{elapsed_s:.0f} s  {headline}"), *details, *notes))
 
     def note(self, text: str) -> None:
         """Adds the event below the table."""

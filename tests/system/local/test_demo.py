@@ -55,6 +55,17 @@ def test_the_demo_keeps_every_promise_and_ignores_the_variables_of_libpq(folder:
     assert list(folder.iterdir()) == []
 
 
+def test_the_demo_with_tenants_leaks_nothing_and_catches_up_in_order(folder: Path) -> None:
+    with start(folder, "--tenants", "--seconds", "5", "--json") as demo:
+        output, _ = demo.communicate()
+    assert demo.returncode == 0, output
+    summary = json.loads(output.splitlines()[-1])
+    assert [summary[key] for key in ("lost", "leaked", "unverified", "inversions", "held_up")] == [0] * 5
+    assert summary["delivered"] == summary["committed"] > summary["caught_up"] > 0
+    assert processes_in(folder) == []
+    assert list(folder.iterdir()) == []
+
+
 def _maps(demo: subprocess.Popen[str]) -> str:
     return Path(f"/proc/{demo.pid}/maps").read_text()
 

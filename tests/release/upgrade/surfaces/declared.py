@@ -18,6 +18,7 @@ from relay.cli.main import main
 from relay.config import Settings
 from relay.config.environment import FILE_VARIABLE, variables
 from relay.demo.report import Latency, Summary
+from relay.demo.tenants.report import Tally
 from relay.model.delivery import ErrorClass
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from tests.release.upgrade.surfaces import shapes
@@ -29,8 +30,11 @@ DOCUMENTED = {
     "outbox_producer": ("Job", "asyncpg", "psycopg", "sqlalchemy"),
     "outbox_receiver": ("Event", "SCHEMA", "SignatureError", "asyncpg", "psycopg", "sqlalchemy", "verify"),
     "relay.producer": ("Job", "asyncpg", "psycopg", "sqlalchemy"),
-    "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn"),
-    "relay.testing.Outbox": ("delivered", "discarded", "fail_next", "forward_to", "nothing_waits"),
+    "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn", "outbox_endpoints"),
+    "relay.testing.Outbox": (
+        *("delivered", "discarded", "fail_next", "forward_to", "nothing_waits"),
+        *("add_endpoint", "endpoint_url", "received_by"),
+    ),
 }
 
 
@@ -74,6 +78,8 @@ def _demo() -> Iterator[str]:
     zeros = {field.name: 0 for field in dataclasses.fields(Summary)}
     summary = Summary(**{**zeros, "latency_ms": Latency(0, 0), "postgres": ""})
     yield from (f"json relay demo: {entry}" for entry in shapes.of_value(summary.as_json()))
+    with_tenants = dataclasses.replace(Tally().summary(), latency_ms=Latency(0, 0), latency_ms_in_outage=Latency(0, 0))
+    yield from (f"json relay demo --tenants: {entry}" for entry in shapes.of_value(with_tenants.as_json()))
 
 
 def _log_events() -> Iterator[str]:

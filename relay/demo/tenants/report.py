@@ -1,0 +1,136 @@
+"""Compares what each customer got with what the shop committed for it."""
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
+
+from relay.demo.report import Latency, percentile
+
+CUSTOMERS = ("acme", "globex", "initech", "umbrella")
+#: Its receiver has an outage.
+UNLUCKY = "initech"
+CATALOGUE = ("order.created", "order.paid", "order.shipped")
+#: The shop also writes this topic with a tenant. It is not in the catalogue, so no customer may get it.
+INTERNAL = "order.scored"
+#: They would tell a customer about the shop.
+PRIVATE_HEADERS = frozenset({"relay-sequence", "relay-tenant", "traceparent"})
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """One job for a customer. `version` counts the jobs of its order from 1; `committed_s` is seconds since 1970."""
+
+    tenant: str
+    order: int
+    version: int
+    committed_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The result of the demo.
+
+    `leaked` requests had another customer's job, an internal topic or a private header. `unverified` ones were not
+    signed with the customer's own secret. `inversions` came before an earlier job of their order was accepted.
+    `held_up` jobs of the other customers did not arrive while the outage lasted, and `caught_up` jobs waited for its
+    end. The latency is that of the other customers.
+    """
+
+    customers: int
+    committed: int
+    delivered: int
+    lost: int
+    leaked: int
+    unverified: int
+    inversions: int
+    duplicates: int
+    refused: int
+    held_up: int
+    caught_up: int
+    latency_ms: Latency
+    latency_ms_in_outage: Latency
+
+    @property
+    def kept(self) -> bool:
+        """Whether every promise was kept, through an outage that the relay has noticed."""
+        broken = self.lost + self.leaked + self.unverified + self.inversions + self.held_up
+        return broken == 0 and self.refused > 0 and self.caught_up > 0
+
+    def as_json(self) -> dict[str, object]:
+        """Returns the fields by name, for `json.dumps`."""
+        return {**asdict(self), "kept": self.kept}
+
+
+@dataclass(slots=True)
+class Tally:
+    """Counts jobs and requests. `waiting` has the jobs that were not accepted yet, by their idempotency keys."""
+
+    events: dict[str, Event] = field(default_factory=dict)
+    waiting: dict[str, Event] = field(default_factory=dict)
+    delivered: Counter[str] = field(default_factory=Counter)
+    refused: Counter[str] = field(default_factory=Counter)
+    outage: bool = False
+    leaked: int = 0
+    unverified: int = 0
+    inversions: int = 0
+    duplicates: int = 0
+    held_up: int = 0
+    caught_up: int = 0
+    _versions: Counter[tuple[str, int]] = field(default_factory=Counter)
+    _waits_ms: dict[bool, list[float]] = field(default_factory=lambda: {False: [], True: []})
+
+    def commit(self, key: str, event: Event) -> None:
+        """Counts a job that its customer must get."""
+        self.events[key] = self.waiting[key] = event
+
+    def arrive(self, customer: str, headers: Mapping[str, str], *, verified: bool, now_s: float) -> bool:
+        """Counts a request, whose header names are in lower case. Returns whether the customer accepts it."""
+        key = headers.get("idempotency-key", "")
+        event = self.events.get(key)
+        self.unverified += not verified
+        if event is None or event.tenant != customer or PRIVATE_HEADERS & headers.keys():
+            self.leaked += 1
+        elif self.outage and customer == UNLUCKY:
+            self.refused[customer] += 1
+            return False
+        elif self.waiting.pop(key, None) is None:
+            self.duplicates += 1
+        else:
+            self._accept(event, now_s)
+        return True
+
+    def _accept(self, event: Event, now_s: float) -> None:
+        self.delivered[event.tenant] += 1
+        self.inversions += event.version != self._versions[event.tenant, event.order] + 1
+        self._versions[event.tenant, event.order] = event.version
+        if event.tenant != UNLUCKY:
+            self._waits_ms[self.outage].append((now_s - event.committed_s) * 1000)
+
+    def backlog(self) -> Counter[str]:
+        """Returns the number of waiting jobs of each customer."""
+        return Counter(event.tenant for event in self.waiting.values())
+
+    def end_outage(self) -> None:
+        """Lets the unlucky customer accept again, and notes what waits at this moment."""
+        self.outage = False
+        self.caught_up = self.backlog()[UNLUCKY]
+        self.held_up = len(self.waiting) - self.caught_up
+
+    def summary(self) -> Summary:
+        """Returns the result."""
+        usual, in_outage = (sorted(self._waits_ms[outage]) for outage in (False, True))
+        return Summary(
+            customers=len(CUSTOMERS),
+            committed=len(self.events),
+            delivered=self.delivered.total(),
+            lost=len(self.waiting),
+            leaked=self.leaked,
+            unverified=self.unverified,
+            inversions=self.inversions,
+            duplicates=self.duplicates,
+            refused=self.refused.total(),
+            held_up=self.held_up,
+            caught_up=self.caught_up,
+            latency_ms=Latency(percentile(usual, 0.50), percentile(usual, 0.99)),
+            latency_ms_in_outage=Latency(percentile(in_outage, 0.50), percentile(in_outage, 0.99)),
+        )

@@ -1,0 +1,34 @@
+"""The demo with tenants notices each broken promise."""
+
+import pytest
+
+from relay.demo.tenants.report import UNLUCKY, Event, Tally
+
+FIRST, SECOND = {"idempotency-key": "first"}, {"idempotency-key": "second"}
+
+
+@pytest.mark.parametrize(
+    ("requests", "broken"),
+    [
+        ([("acme", FIRST), ("acme", SECOND), ("acme", SECOND)], None),
+        ([("acme", FIRST), ("acme", SECOND), ("globex", FIRST)], "leaked"),
+        ([("acme", FIRST), ("acme", SECOND), ("acme", {"idempotency-key": "internal"})], "leaked"),
+        ([("acme", FIRST), ("acme", SECOND), ("acme", SECOND | {"relay-sequence": "7"})], "leaked"),
+        ([("acme", SECOND), ("acme", FIRST)], "inversions"),
+        ([("acme", FIRST)], "held_up"),
+    ],
+)
+def test_what_arrives_during_the_outage_is_judged(
+    requests: list[tuple[str, dict[str, str]]], broken: str | None
+) -> None:
+    tally = Tally(outage=True)
+    for key, tenant, version in (("first", "acme", 1), ("second", "acme", 2), ("late", UNLUCKY, 1)):
+        tally.commit(key, Event(tenant, 7, version, 0))
+    for customer, headers in (*requests, (UNLUCKY, {"idempotency-key": "late"})):
+        assert tally.arrive(customer, headers, verified=True, now_s=1) == (customer != UNLUCKY)
+    tally.end_outage()
+    assert tally.summary().lost > 0
+    tally.arrive(UNLUCKY, {"idempotency-key": "late"}, verified=True, now_s=2)
+    summary = tally.summary()
+    assert summary.kept == (broken is None)
+    assert broken is None or getattr(summary, broken) > 0
