@@ -1,5 +1,6 @@
 # A try-out environment: `docker compose up` builds the image and shows deliveries. The dashboard is on
-# http://127.0.0.1:8080/admin/, with the token in RELAY_WEB_ADMIN_TOKEN below.
+# http://127.0.0.1:8080/admin/, with the token in RELAY_WEB_ADMIN_TOKEN below. The destination `billing` gets every
+# order, and the endpoints of two customers get their own.
 # `docker compose --profile monitoring up` adds Prometheus, and Grafana on http://127.0.0.1:3000 without a login.
 # Not for production, because this file contains passwords and secrets; see docs/deploy/kubernetes.md instead.
 
@@ -15,6 +16,7 @@ x-environment: &environment
   RELAY_DATABASE_DSN: postgresql://postgres:relay@postgres:5432/shop
   RELAY_WEB_ADMIN_TOKEN: try-the-outbox-relay
   BILLING_SECRET: whsec_bm90IGEgc2VjcmV0LCBvbmx5IGFuIGV4YW1wbGU=
+  ENDPOINT_KEY: bm90IGEga2V5OiBpdCBpcyBqdXN0IGFuIGV4YW1wbGU=
 
 services:
   postgres:

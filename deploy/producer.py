@@ -1,22 +1,29 @@
-"""The application in docker-compose.yml: inserts an order and its job every second, in one transaction."""
+"""The application in docker-compose.yml: inserts a customer's order and its job every second, in one transaction."""
 
+import itertools
 import os
 import time
 
 import psycopg
 
+CUSTOMERS = ("acme", "globex")
+ENDPOINT = """
+SELECT outbox.add_endpoint(%(tenant)s, 'http://receiver:8000/' || %(tenant)s, idempotency_key => 'first')
+"""
 ORDER = """
 INSERT INTO orders (status) VALUES ('paid') RETURNING id
 """
 JOB = """
-INSERT INTO outbox.job (topic, entity_key, payload)
-VALUES ('order.paid', 'order-' || %(id)s::text, json_build_object('order_id', %(id)s::bigint))
+INSERT INTO outbox.job (tenant, topic, entity_key, payload)
+VALUES (%(tenant)s, 'order.paid', 'order-' || %(id)s::text, json_build_object('order_id', %(id)s::bigint))
 """
 
 with psycopg.connect(os.environ["RELAY_DATABASE_DSN"], autocommit=True) as shop:
     shop.execute("CREATE TABLE IF NOT EXISTS orders (id bigint GENERATED ALWAYS AS IDENTITY, status text)")
-    while True:
+    for customer in CUSTOMERS:
+        shop.execute(ENDPOINT, {"tenant": customer})
+    for customer in itertools.cycle(CUSTOMERS):
         with shop.transaction():
             [(order,)] = shop.execute(ORDER).fetchall()
-            shop.execute(JOB, {"id": order})
+            shop.execute(JOB, {"tenant": customer, "id": order})
         time.sleep(1)

@@ -13,7 +13,7 @@ class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         """Print one delivery and answer 204."""
         body = self.rfile.read(int(self.headers["Content-Length"])).decode()
-        sys.stdout.write(f"{self.headers['Relay-Topic']} {self.headers['Idempotency-Key']} {body}\n")
+        sys.stdout.write(f"{self.path} {self.headers['Relay-Topic']} {self.headers['Idempotency-Key']} {body}\n")
         sys.stdout.flush()
         self.send_response(204)
         self.end_headers()

@@ -5,3 +5,11 @@ destinations:
     insecure_http: true
     topics: ["order.*"]
     secrets: [{env: BILLING_SECRET}]
+
+endpoints:
+  keys: [{env: ENDPOINT_KEY}]
+  topics:
+    order.paid: {description: An order was paid., example: {order_id: 42}}
+  # Only because the customers' receiver is a container here. By default, endpoints need https and a public address.
+  egress: any
+  insecure_http: true

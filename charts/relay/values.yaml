@@ -32,13 +32,13 @@ database:
 # -- Webhooks by name, with the keys of `destinations.NAME` in docs/reference/configuration.md. Write a secret as `{secretKeyRef: {name, key}}`.
 destinations: {}
 
-# -- The other groups of docs/reference/configuration.md (`database`, `replica`, `retention`, `defaults`, `log`, …), as in relay.yaml.
+# -- The other groups of docs/reference/configuration.md (`database`, `replica`, `retention`, `defaults`, `endpoints`, `log`, …), as in relay.yaml.
 config: {}
 
 # -- Additional keys to mount as files: `{secretKeyRef: {name, key}}` becomes `/run/relay/secrets/NAME/KEY`, `{configMapKeyRef: {name, key}}` becomes `/run/relay/configmaps/NAME/KEY`.
 extraFiles: []
 
-# -- Whether a changed configuration replaces the pods. If not, only the mounted file changes, and running replicas apply it.
+# -- Whether a changed configuration replaces the pods. If not, only the mounted file changes, and running replicas apply it; a change of `config.endpoints` replaces them all the same.
 restartOnConfigChange: true
 
 migrate:
@@ -50,7 +50,7 @@ migrate:
   key: dsn
 
 sync:
-  # -- Whether `relay sync` runs after `relay migrate`, so that inserts are routed to `destinations`. Skipped if `destinations` and `sync.retire` are empty.
+  # -- Whether `relay sync` runs after `relay migrate`, so that inserts are routed to `destinations`. Skipped if `destinations`, `config.endpoints` and `sync.retire` are empty.
   enabled: true
   # -- Removed destinations that must get no new jobs (`relay sync --retire`).
   retire: []
@@ -239,7 +239,7 @@ autoscaling:
     key: dsn
 
 networkPolicy:
-  # -- Whether a NetworkPolicy restricts traffic. Allowed out: DNS, the database, receivers. Allowed in: `web.port`.
+  # -- Whether a NetworkPolicy restricts traffic. Allowed out: DNS, the database, receivers, endpoints. Allowed in: `web.port`.
   enabled: false
   # -- Who may connect to `web.port`, as in a policy's `from`. Empty: every pod in the cluster.
   from: []
@@ -251,6 +251,8 @@ networkPolicy:
   receiverPorts: [443]
   # -- Addresses of receivers and collector, as in a policy's `to`. Empty: any IPv4 and IPv6 address except link-local ones.
   receiverTo: []
+  # -- Ports of tenants' endpoints, at the addresses that `config.endpoints.egress` allows. Empty: every TCP port.
+  endpointPorts: [443]
   # -- Additional rules, as in a policy's `egress`.
   extraEgress: []
 

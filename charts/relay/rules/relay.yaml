@@ -71,6 +71,14 @@ groups:
         annotations:
           summary: Events of the relay could not be written, so their subscribers do not get them
 
+      - alert: RelayEndpointsUnusable
+        # The only alert about endpoints: its cause is the operator's configuration, never a customer's outage.
+        expr: sum by (namespace, job) (increase(relay_endpoint_unusable_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A replica cannot use endpoints of tenants, most often for lack of their key; their jobs wait
+
       - alert: RelayVacuumHeldBack
         # The dead rows come first: recurring entities can fall behind within minutes. The last part is for a sample
         # of an older replica, which names no holder.

@@ -85,6 +85,11 @@
 {{- $_ := set $stated "database" $database -}}
 {{- $_ := set $stated "replica" $replica -}}
 {{- $_ := set $stated "destinations" (default dict .Values.destinations) -}}
+{{- with $stated.endpoints -}}
+  {{- if not (and .keys .topics) -}}
+    {{- fail "config.endpoints needs keys and topics: a key from `openssl rand -base64 32` in a Secret, and the topics that customers may receive" -}}
+  {{- end -}}
+{{- end -}}
 {{- include "relay.deadlines" $stated -}}
 {{- $stated | toJson -}}
 {{- end }}
@@ -96,6 +101,9 @@
 {{- $deadlines := dict "config.defaults" $inherited -}}
 {{- range $name, $each := .destinations -}}
   {{- $_ := set $deadlines (printf "destinations.%s" $name) (get (default dict $each) "deadline_s" | default $inherited) -}}
+{{- end -}}
+{{- with .endpoints -}}
+  {{- $_ := set $deadlines "config.endpoints" (.deadline_s | default 15) -}}
 {{- end -}}
 {{- range $limit, $written := $limits -}}
   {{- $seconds := include "relay.seconds" $written | float64 -}}

@@ -20,6 +20,9 @@ spec:
       {{- $annotations := deepCopy (default dict .Values.podAnnotations) }}
       {{- if .Values.restartOnConfigChange }}
       {{- $_ := set $annotations "checksum/config" (include "relay.yaml" . | sha256sum) }}
+      {{- else if (.Values.config).endpoints }}
+      {{- /* A replica reads this section only when it starts, and must have a key before any other encrypts with it. */}}
+      {{- $_ := set $annotations "checksum/endpoints" (toJson .Values.config.endpoints | sha256sum) }}
       {{- end }}
       {{- with $annotations }}
       annotations: {{- toYaml . | nindent 8 }}

@@ -40,6 +40,35 @@ spec:
             cidr: ::/0
             except: ["fe80::/10"]
         {{- end }}
+    {{- if ($.Values.config).endpoints }}
+    {{- $egress := $.Values.config.endpoints.egress | default "public" }}
+    - ports:
+        {{- range hasKey . "endpointPorts" | ternary .endpointPorts (list 443) }}
+        - port: {{ . | int }}
+        {{- else }}
+        - protocol: TCP
+        {{- end }}
+      to:
+        {{- if kindIs "slice" $egress }}
+        {{- range $egress }}
+        - ipBlock:
+            cidr: {{ contains "/" . | ternary . (printf "%s/%s" . (contains ":" . | ternary "128" "32")) | quote }}
+        {{- end }}
+        {{- else if eq $egress "public" }}
+        - ipBlock:
+            cidr: 0.0.0.0/0
+            except: [10.0.0.0/8, 100.64.0.0/10, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16]
+        - ipBlock:
+            cidr: 2000::/3
+        {{- else }}
+        - ipBlock:
+            cidr: 0.0.0.0/0
+            except: [169.254.0.0/16]
+        - ipBlock:
+            cidr: ::/0
+            except: ["fe80::/10"]
+        {{- end }}
+    {{- end }}
     {{- with .extraEgress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

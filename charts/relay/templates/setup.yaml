@@ -1,5 +1,5 @@
-{{- /* `relay sync` fails without any destination to register or retire. */}}
-{{- $syncs := and .Values.sync.enabled (or .Values.destinations .Values.sync.retire) }}
+{{- /* `relay sync` fails without endpoints, or a destination to register or retire. */}}
+{{- $syncs := and .Values.sync.enabled (or .Values.destinations .Values.sync.retire (.Values.config).endpoints) }}
 {{- if or .Values.migrate.enabled $syncs }}
 {{- /* These hooks run before the release's other objects exist, so they have objects of their own. */}}
 {{- $before := include "relay.hook" (dict "when" "pre" "weight" -5) | fromYaml }}

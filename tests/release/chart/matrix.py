@@ -10,6 +10,10 @@ BILLING: Values = {
     "topics": ["order.*"],
     "secrets": [{"secretKeyRef": {"name": "relay-billing", "key": "new"}}],
 }
+ENDPOINTS: Values = {
+    "keys": [{"secretKeyRef": {"name": "relay-endpoints", "key": "first"}}],
+    "topics": {"order.paid": {"description": "Paid.", "example": {"order_id": 42_000_000, "lines": [True, "a"]}}},
+}
 EVERY_MONITOR: Values = {
     "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
     "podMonitor": {"enabled": True},
@@ -116,6 +120,7 @@ MATRIX: dict[str, Values] = {
         "extraEnv": [{"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "existing", "key": "password"}}}],
         "extraFiles": [{"secretKeyRef": {"name": "hooks", "key": "token"}}],
     },
+    "only endpoints": DATABASE | {"config": {"endpoints": ENDPOINTS}, "networkPolicy": {"enabled": True}},
     "monitors": DATABASE | EVERY_MONITOR,
     "autoscaled by CPU": DATABASE | {"autoscaling": {"enabled": True}},
     "autoscaled by backlog": DATABASE

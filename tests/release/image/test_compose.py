@@ -91,7 +91,7 @@ async def test_compose_up_delivers_and_shows_the_dashboard(compose: Compose, sto
         await asyncio.sleep(0.5)
     await up
     async with asyncio.timeout(60), httpx.AsyncClient(base_url="http://127.0.0.1:8080") as browser:
-        while (await asyncio.to_thread(compose, "logs", "receiver")).count("order.paid") < 3:
+        while (await asyncio.to_thread(compose, "logs", "receiver")).count("/acme order.paid") < 2:
             await asyncio.sleep(0.5)
         while True:
             with contextlib.suppress(httpx.TransportError):  # this replica may have started after the other one

@@ -153,7 +153,9 @@ async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host
     for name, text, count in (
         ("relay", "replica_started", 1),
         ("second-relay", "replica_started", 1),
-        ("receiver", "order.paid", 3),
+        ("receiver", "/hooks order.paid", 3),
+        ("receiver", "/acme order.paid", 1),
+        ("receiver", "/globex order.paid", 1),
     ):
         async with asyncio.timeout(60):
             while logs[name].read_text().count(text) < count:

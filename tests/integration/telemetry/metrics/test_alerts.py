@@ -157,7 +157,7 @@ def test_promtool_accepts_the_rules() -> None:
 def test_every_alert_is_tested_here() -> None:
     assert alerts().keys() == TROUBLE | {
         "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
-        "RelayPollingOnly", "RelayReplicaAbsent",
+        "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable",
     }  # fmt: skip
 
 
@@ -182,7 +182,11 @@ async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("counter", "alert"),
-    [("relay_lanes_healed_total", "RelayLaneHealed"), ("relay_events_lost_total", "RelayEventsLost")],
+    [
+        ("relay_lanes_healed_total", "RelayLaneHealed"),
+        ("relay_events_lost_total", "RelayEventsLost"),
+        ("relay_endpoint_unusable_total", "RelayEndpointsUnusable"),
+    ],
 )
 async def test_one_fault_makes_its_alert_fire(tmp_path: Path, counter: str, alert: str) -> None:
     counted = {"series": f'{counter}{{instance="one"}}', "values": f"0x{MINUTES - 10} 1x10"}

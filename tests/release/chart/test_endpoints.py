@@ -1,0 +1,74 @@
+"""`make chart-test`: a release with the section `endpoints`."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.release.chart.configuration import settings_of
+from tests.release.chart.helm import Engine, Helm4, RefusedError
+from tests.release.chart.matrix import DATABASE, ENDPOINTS, Values
+from tests.release.chart.pod import one
+from tests.release.chart.test_configuration import CONTENT
+from tests.support.endpoints import KEY
+
+
+def values(section: Values, **others: object) -> Values:
+    return DATABASE | {"config": {"endpoints": ENDPOINTS | section}} | others
+
+
+@pytest.mark.parametrize("owner", ["Job relay-setup", "Job relay-sync", "Deployment relay"])
+def test_the_hooks_and_the_replicas_get_the_section_with_its_key(engine: Engine, owner: str, tmp_path: Path) -> None:
+    settings = settings_of(engine.render(values({})), owner, tmp_path, CONTENT | {"relay-endpoints": KEY})
+    policy = settings.resolved_endpoints()
+    assert policy.keys == (bytes(range(32)),)
+    assert [each.example for each in policy.topics] == [
+        json.dumps(ENDPOINTS["topics"]["order.paid"]["example"], sort_keys=True)
+    ]
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_change_of_the_section_replaces_the_pods(*, restarts: bool) -> None:
+    before, after = (
+        one(Helm4().render(values(section, restartOnConfigChange=restarts)), "Deployment")["spec"]["template"]
+        for section in ({}, {"max_per_tenant": 5})
+    )
+    assert before != after
+
+
+@pytest.mark.parametrize(
+    ("section", "why"),
+    [
+        ({"keys": []}, "config.endpoints needs keys and topics"),
+        ({"topics": {}}, "config.endpoints needs keys and topics"),
+        ({"keys": [KEY]}, "keys"),
+        ({"deadline_s": 20}, "config.endpoints.deadline_s is 20 s, but must be less than 20 s"),
+    ],
+)
+def test_a_section_that_the_relay_would_refuse_is_refused(section: Values, why: str) -> None:
+    with pytest.raises(RefusedError, match=why):
+        Helm4().render(values(section))
+
+
+@pytest.mark.parametrize(
+    ("egress", "networks", "private"),
+    [
+        ("public", ["0.0.0.0/0", "2000::/3"], False),
+        ("any", ["0.0.0.0/0", "::/0"], True),
+        (["10.0.0.0/8", "192.0.2.7", "2001:db8::7"], ["10.0.0.0/8", "192.0.2.7/32", "2001:db8::7/128"], True),
+    ],
+)
+def test_the_network_policy_allows_the_addresses_of_endpoints_beside_those_of_receivers(
+    egress: object, networks: list[str], *, private: bool
+) -> None:
+    policy = {"enabled": True, "receiverTo": [{"podSelector": {}}]}
+    rendered = Helm4().render(values({"egress": egress}, networkPolicy=policy))
+    *_, receivers, endpoints = one(rendered, "NetworkPolicy")["spec"]["egress"]
+    assert (receivers["to"], endpoints["ports"]) == (policy["receiverTo"], [{"port": 443}])
+    assert [each["ipBlock"]["cidr"] for each in endpoints["to"]] == networks
+    assert ("10.0.0.0/8" not in endpoints["to"][0]["ipBlock"].get("except", [])) == private
+
+
+def test_without_a_list_of_ports_endpoints_may_use_any() -> None:
+    rendered = Helm4().render(values({}, networkPolicy={"enabled": True, "endpointPorts": []}))
+    assert one(rendered, "NetworkPolicy")["spec"]["egress"][-1]["ports"] == [{"protocol": "TCP"}]
