@@ -32,6 +32,7 @@ from tests.support.replica import SECRET
 
 PAGE = "docs/operate/events.md"
 URL_SECRET = "the-secret-part"
+ENDPOINT = "ep." + "0" * 20
 
 Translate = Callable[..., Awaitable[Any]]
 
@@ -99,6 +100,13 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         registry = Destinations(connections, actor="ada")
         await registry.pause("a", "closed", for_s=3600)
         await registry.resume("a")
+    await connection.execute(
+        "INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)"
+        " VALUES (%s, 'acme', 1, '{*}', 'https://acme.example')",
+        [ENDPOINT],
+    )
+    await connection.execute("UPDATE outbox.endpoint SET failing = true, failing_since = now(), failing_why = '503'")
+    await connection.execute("UPDATE outbox.endpoint SET failing = false, state = 'disabled'")
     sent = await (
         await connection.execute("SELECT topic, payload FROM outbox.job WHERE destination = 'ops'")
     ).fetchall()
@@ -107,7 +115,8 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
     example = json.loads(blocks(PAGE, "json")[0])
     for topic, payload in sent:
         assert list(payload) == list(example)
-        assert (payload["type"], payload["version"], payload["destination"]) == (topic, 1, "a")
+        about = ENDPOINT if topic.startswith("relay.endpoint.") else "a"
+        assert (payload["type"], payload["version"], payload["destination"]) == (topic, 1, about)
         schema = described[topic]
         Draft202012Validator(schema).validate(payload["data"])
         assert payload["data"].keys() == set(schema.get("properties", {}))  # type: ignore[call-overload]
