@@ -47,8 +47,8 @@ def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT
         with Sandbox() as sandbox:
             print("starting PostgreSQL, two replicas, a receiver and a shop ...", flush=True)
             with Postgres(sandbox) as postgres, open_view(plain=json) as view:
-                story = (Story if tenants else Demo)(sandbox, postgres, view, seconds)
-                summary: Summary | TenantsSummary = asyncio.run(story.run())
+                story: Story | Demo = (Story if tenants else Demo)(sandbox, postgres, view, seconds)
+                summary = asyncio.run(story.run())
     except KeyboardInterrupt:
         print("interrupted; every process was stopped and every file removed", flush=True)
         return INTERRUPTED

@@ -23,7 +23,7 @@ def section_of(endpoints: Endpoints) -> dict[str, Any]:
         raise RelayError("outbox_endpoints: expected a list of topics, not one text")
     if not endpoints:
         return {}
-    stated = dict(endpoints) if isinstance(endpoints, Mapping) else {"topics": endpoints}
+    stated: dict[str, Any] = dict(endpoints) if isinstance(endpoints, Mapping) else {"topics": endpoints}
     topics = stated.get("topics", {})
     return {
         "retry": {"base_s": 0.1, "cap_s": 1},

@@ -115,7 +115,8 @@ def _settings() -> set[str]:
 def test_every_setting_that_the_guides_name_exists() -> None:
     # PostgreSQL's and other people's; the rest has to be a setting, an event or a word of the schema.
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
-    schema = "\n".join(file.read_text() for file in (ROOT / "schema").glob("*.sql"))
+    files = [*ROOT.glob("schema/*.sql"), *ROOT.glob("relay/database/sql/endpoint_setup/*.sql")]
+    schema = "\n".join(file.read_text() for file in files)
     events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
     known = _settings() | foreign | set(ErrorClass) | events | {each.name for each in INSTRUMENTS}
     for path in GUIDES:
