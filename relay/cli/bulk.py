@@ -36,7 +36,7 @@ async def announce_range(database: Database, selection: Selection, event: str) -
 async def check_destination(database: Database, jobs: Bulk, selection: Selection, settings: Settings) -> None:
     """Raises RelayError for a selected destination that is not configured or registered, and has no such jobs."""
     if selection.destination is not None and not await jobs.exists(selection.destination):
-        await Destinations(database).refuse_unknown(selection.destination, settings.destinations)
+        await Destinations(database).refuse_unknown_filter(selection.destination, settings.destinations)
 
 
 async def change_selected(

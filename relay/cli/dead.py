@@ -43,6 +43,8 @@ def dead() -> None:
 async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> None:
     """List dead letters by destination and id, with their last error. BEHIND counts the jobs that wait for each.
 
+    The dead jobs of an endpoint are listed only if --destination names it.
+
     \b
     Example: relay dead list --destination billing --since 2h --error "503"
     """
@@ -70,7 +72,7 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     Example: relay dead show 4711
     """
     settings = load_settings(context)
-    budgets = {name: each.retry.max_attempts for name, each in settings.destinations.items()}
+    budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await DeadLetters(database, actor=actor()).show(job_id, budgets=budgets)
     click.echo(output.as_json(shown) if as_json else output.dead_letter_text(shown))

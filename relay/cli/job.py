@@ -57,7 +57,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     Example: relay job show 4711
     """
     settings = load_settings(context)
-    budgets = {name: each.retry.max_attempts for name, each in settings.destinations.items()}
+    budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await Jobs(database, actor=actor()).show(id_or_key, by_key=by_key, budgets=budgets, content=content)
     click.echo("\n\n".join(map(output.job_text, shown)) if not as_json else "\n".join(map(output.as_json, shown)))
@@ -100,7 +100,7 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
         except ValueError as error:
             raise click.UsageError(str(error)) from error
         if not page.jobs and options["destination"] is not None:
-            await Destinations(database).refuse_unknown(options["destination"], settings.destinations)
+            await Destinations(database).refuse_unknown_filter(options["destination"], settings.destinations)
     if as_json:
         for each in page.jobs:
             click.echo(output.as_json(each, time_range))

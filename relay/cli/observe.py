@@ -70,7 +70,7 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
     settings, stop = load_settings(context), asyncio.Event()
     async with open_database(settings) as database:
         if destination is not None:
-            await Destinations(database).refuse_unknown(destination, settings.destinations)
+            await Destinations(database).refuse_unknown_filter(destination, settings.destinations)
         with stop_on_signal(stop):
             async for each in follow(database, stop, destination=destination, entity_key=entity_key):
                 click.echo(output.as_json(each) if as_json else output.attempt_text(each))

@@ -103,6 +103,7 @@ def _facts(job: JobState) -> list[tuple[str, object]]:
     held_by = "this job" if holder and holder.id == job.id else f"job {holder.id}, {holder.status}" if holder else None
     return [
         ("status", job.status),
+        ("tenant", job.tenant),
         ("topic", job.topic),
         ("entity", job.entity_key),
         ("lane held by", held_by),

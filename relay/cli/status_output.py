@@ -38,6 +38,8 @@ def status_text(status: Status) -> str:
         unrouted = counted(status.unrouted, "unrouted job", cap=status.cap)
         lines.append(f"{unrouted}: inserted when no destination subscribed to the topic")
     lines += [escaped(f"{d.name}: {described(d.disagreement)}") for d in status.destinations if d.disagreement]
+    if status.endpoints_enabled:
+        lines.append("endpoints: enabled, and not counted here; `relay endpoint list` finds them")
     if status.vacuum_holder:
         lines.append(escaped(status.vacuum_holder.sentence))
     replicas = [f"{escaped(each.name)} ({each.version}, {duration(each.connected_s)})" for each in status.replicas]

@@ -21,7 +21,7 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoint import PREFIX, EndpointPolicy
 
 
 class Settings(BaseSettings):
@@ -106,6 +106,11 @@ class Settings(BaseSettings):
     def destination_names(self) -> frozenset[str]:
         """Return the names of all configured destinations, valid or not."""
         return frozenset(self.destinations) | {str(problem.destination) for problem in self._broken}
+
+    def budgets(self) -> dict[str, int]:
+        """Return the `max_attempts` of each destination. That of all endpoints has the start of their names as key."""
+        budgets = {name: each.retry.max_attempts for name, each in self.destinations.items()}
+        return budgets | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
 
     def max_ages_s(self) -> dict[str, float]:
         """Return the `max_age_s` of each destination that has one."""

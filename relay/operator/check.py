@@ -19,6 +19,7 @@ from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
 from relay.model.destination import Destination, PrivateKey
 from relay.operator.backfill_state import Backfill, all_backfills
+from relay.operator.endpoints import checkup
 from relay.operator.registry import Destinations, RegisteredDestination
 from relay.rules.fingerprints import described
 from relay.rules.signing import public_key
@@ -53,6 +54,7 @@ async def check(path: Path | None, *, compare_schema: bool = False) -> AsyncIter
     try:
         destinations = settings.resolved_destinations()
         settings.resolved_tokens()
+        settings.resolved_endpoints()
         Sender().read(destinations)
         yield Finding(
             "configuration", "ok", f"{counted(len(destinations), 'destination')}; {_timeouts(settings, destinations)}"
@@ -171,8 +173,20 @@ async def _connected(
         unfinished = [_unfinished(each) for each in await all_backfills(database) if not each.ended]
         ignored = await registry.ignored_rules(destinations)
         outdated = [Finding("replicas", "warning", ignored)] if ignored else []
-        for finding in (*unfinished, *outdated, *await _disagreements(database)):
+        for finding in (*unfinished, *outdated, *await _disagreements(database), *await _endpoints(database, settings)):
             yield finding
+
+
+async def _endpoints(database: Database, settings: Settings) -> list[Finding]:
+    try:
+        policy = settings.resolved_endpoints()
+    except ConfigError:  # already reported as a fault of the configuration
+        return []
+    if policy is None:
+        verdicts = await checkup.without_section(database)
+    else:
+        verdicts = await checkup.with_section(database, policy, generation=settings.registry.generation)
+    return [Finding("endpoints", level, sentence) for level, sentence in verdicts]
 
 
 async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:

@@ -11,12 +11,14 @@ from relay.database.row import Row
 from relay.database.store import lanes
 from relay.errors import RelayError
 from relay.model.delivery import JobStatus
+from relay.model.endpoint import PREFIX, is_endpoint
 from relay.operator.audit import Operation
 from relay.operator.backfill_state import being_backfilled
 from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
+from relay.rules.endpoint_why import EndpointCondition
 from relay.rules.redrive import CANCELLABLE
-from relay.rules.why import FailedAttempt, Holder, JobState, LastOperation, why
+from relay.rules.why import FailedAttempt, Holder, JobState, LastOperation, why, why_of_endpoint
 
 # How many rows of each index a search by key scans, and how many jobs it returns; see find.sql.
 REACH = 100_000
@@ -91,8 +93,7 @@ class Jobs:
     ) -> list[JobDetails]:
         """Returns the job with this id or, if there is none, the jobs with this idempotency key.
 
-        `by_key` skips the search by id. `budgets` maps each configured destination to its `max_attempts`. Raises
-        RelayError if no job matches.
+        `by_key` skips the search by id. `budgets` is that of `Settings.budgets`. Raises RelayError if no job matches.
         """
         states: list[JobState] = []
         if sought.isascii() and sought.isdecimal() and int(sought) <= _LARGEST_ID and not by_key:
@@ -111,7 +112,11 @@ class Jobs:
         for state, rows in zip(states, operations, strict=True):
             name = state.destination or ""
             condition = known.get(name, Condition()) if replicas else None
-            reason = why(state, budget=budgets.get(name), condition=condition, replicas=len(replicas))
+            if is_endpoint(name):
+                endpoint = await self._endpoint(state)
+                reason = why_of_endpoint(state, endpoint, budget=budgets.get(PREFIX), replicas=len(replicas))
+            else:
+                reason = why(state, budget=budgets.get(name), condition=condition, replicas=len(replicas))
             history = timeline(state, [row.into(Operation) for row in rows], reason)
             found.append(JobDetails(reason, state, history, contents.get(state.id)))
         return found
@@ -146,6 +151,11 @@ class Jobs:
                 found = await transaction.fetch("lane_of", {"id": job_id})
                 raise RelayError(_refusal(job_id, found[0].status if found else "deleted"))
         return cancelled[0].into(Cancelled)
+
+    async def _endpoint(self, job: JobState) -> EndpointCondition | None:
+        which = {"tenant": job.tenant, "name": job.destination, "cap": 0}
+        [found] = await self._database.transact(("tenant_endpoints", which))
+        return found[0].into(EndpointCondition) if found else None
 
     async def _states(self, ids: Sequence[int]) -> list[JobState]:
         found, attempts = await self._database.transact(

@@ -12,9 +12,10 @@ from relay.database.store.bisect import bisect
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
 from relay.model.destination import Destination
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoint import EndpointPolicy, is_endpoint
 from relay.operator.backfill_state import being_backfilled
 from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
+from relay.operator.endpoints.oversight import tenant_of
 from relay.operator.leftovers import Inherited, Remaining, remaining
 from relay.operator.status import Forecast, Status, forecast, status
 from relay.rules.discard import rules_of
@@ -161,6 +162,13 @@ class Destinations:
         if destination not in known:
             raise RelayError(no_such_destination(destination, known))
 
+    async def refuse_unknown_filter(self, destination: str, configured: Collection[str]) -> None:
+        """Like `refuse_unknown`, for a selection of jobs, which may also name an endpoint."""
+        if is_endpoint(destination):
+            await tenant_of(self._database, destination)
+        else:
+            await self.refuse_unknown(destination, configured)
+
     async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> Paused:
         """Stops every replica from claiming jobs of a destination, for `for_s` seconds or until `resume`.
 
@@ -209,6 +217,8 @@ class Destinations:
 
 def no_such_destination(destination: str, known: Collection[str]) -> str:
     """Returns the error message for an unknown destination, with the closest known name."""
+    if is_endpoint(destination):
+        return f"{destination} names an endpoint, and this is only for configured destinations; see `relay endpoint -h`"
     near = difflib.get_close_matches(destination, known, 1)
     hint = f"did you mean {near[0]}?" if near else f"there are {', '.join(sorted(known)) or 'none'}"
     return f"there is no destination {destination}; {hint}"

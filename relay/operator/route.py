@@ -8,6 +8,7 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.store.bisect import bisect
 from relay.errors import RelayError, StoppedError
+from relay.model.endpoint import PREFIX, is_endpoint
 from relay.operator.backfill_state import Backfill
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
@@ -39,22 +40,27 @@ class Routed:
     topics: dict[str, Topic] = field(default_factory=dict)
 
     def add(self, topic: str, destinations: Sequence[str]) -> None:
-        """Counts one job that these destinations get."""
+        """Counts one job that these destinations get. All endpoints count as one, `ep.*`."""
+        destinations = [f"{PREFIX}*" if is_endpoint(name) else name for name in destinations]
         self.routed += bool(destinations)
         self.unrouted += not destinations
         for name in destinations:
             self.destinations[name] = self.destinations.get(name, 0) + 1
         known = self.topics.get(topic)
-        self.topics[topic] = Topic(1 + (known.jobs if known else 0), destinations)
+        self.topics[topic] = Topic(1 + (known.jobs if known else 0), list(dict.fromkeys(destinations)))
 
 
 class _Unrouted(NamedTuple):
-    """An unrouted job. `subscribers` is None if its topic was not selected."""
+    """An unrouted job. `subscribers` is None if its topic was not selected.
+
+    Routing discards a job that is `in_catalogue` and has no subscriber, as its INSERT would.
+    """
 
     id: int
     topic: str
     entity_key: str | None
     subscribers: list[str] | None
+    in_catalogue: bool
 
 
 async def route(
@@ -94,7 +100,7 @@ async def route(
     while after is not None:
         [found] = await database.transact(("routable", {"after": after, "topic": topic, "width": _WIDTH}))
         scanned = [row.into(_Unrouted, subscribers=row.names) for row in found]
-        wanted = [job for job in scanned if job.subscribers]
+        wanted = [job for job in scanned if job.subscribers or (job.subscribers == [] and job.in_catalogue)]
         routed = {job.id: job.subscribers or [] for job in wanted}
         if not report.dry_run:
             routed = dict(await bisect(wanted, route_some, locked))

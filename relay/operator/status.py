@@ -98,7 +98,7 @@ class Status:
     """Everything that `relay status` shows. Counts stop at `cap`.
 
     `lanes` are those with the oldest holders, among a sample from each destination. `vacuum_holder` is None unless
-    somebody holds back vacuum.
+    somebody holds back vacuum. The jobs of endpoints are not counted, even if `endpoints_enabled` is set.
     """
 
     cap: int
@@ -107,6 +107,7 @@ class Status:
     unrouted: int
     replicas: list[LiveReplica]
     vacuum_holder: VacuumHolder | None
+    endpoints_enabled: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +121,7 @@ class Forecast:
 async def status(database: Database, registered: int) -> Status:
     """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
-    samples, [vacuum] = await database.transact(("sample", {}), ("vacuum", {}))
+    samples, [vacuum], setting = await database.transact(("sample", {}), ("vacuum", {}), ("endpoint_setting", {}))
     mark = marks.loaded(samples[0].mark) if samples else None
     listing = await marks.unfinished_since(database, mark)
     found, [(unrouted,)], replicas, published, attempts, fingerprints = await database.transact(
@@ -155,6 +156,7 @@ async def status(database: Database, registered: int) -> Status:
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
         vacuum_holder=vacuum_holder(vacuum, marked=mark is not None),
+        endpoints_enabled=any(row.enabled for row in setting),
     )
 
 

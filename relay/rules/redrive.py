@@ -31,6 +31,11 @@ _DONE = {
     "retry": "retried",
     "erase": "erased",
 }
+# The reasons of discarded jobs that no destination could get.
+_NOWHERE = {
+    "no subscriber": "had no subscriber, so it has no destination; the application has to insert it again",
+    "endpoint deleted": "cannot be sent, since its endpoint was deleted",
+}
 # The statuses in which many jobs can be cancelled at once.
 CANCELLABLE = ["pending", "blocked", "unrouted"]
 
@@ -112,9 +117,13 @@ def accepted(
     )
 
     def fits(job: JobSummary) -> bool:
-        return job.status in statuses or (redrives and job.discard_reason is not None)
+        return job.status in statuses or (redrives and job.discard_reason not in {None, *_NOWHERE})
 
-    report.reasons += [f"job {job.id} is {job.status}, {wanted}" for job in jobs if not fits(job)]
+    def refusal(job: JobSummary) -> str:
+        nowhere = _NOWHERE.get(job.discard_reason or "") if redrives else None
+        return f"job {job.id} {nowhere or f'is {job.status}, {wanted}'}"
+
+    report.reasons += [refusal(job) for job in jobs if not fits(job)]
     known = [job for job in jobs if fits(job)]
     allowed = [job for job in known if force or not redrives or not job.overtaken]
     report.overtaken += len(known) - len(allowed)

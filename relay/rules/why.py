@@ -6,8 +6,11 @@ from datetime import datetime
 
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
+from relay.model.endpoint import is_endpoint
+from relay.rules import endpoint_why
 from relay.rules.condition import Condition, obstacle
 from relay.rules.discard import described
+from relay.rules.endpoint_why import EndpointCondition
 from relay.rules.text import counted
 from relay.rules.times import duration, instant
 
@@ -103,6 +106,7 @@ class JobState:
     discard_reason: DiscardReason | None = None
     superseded_by: int | None = None
     revived: bool = False
+    tenant: str | None = None
 
 
 def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -113,6 +117,20 @@ def why(job: JobState, *, budget: int | None, condition: Condition | None, repli
     number of live ones, with and without the destination.
     """
     return _situation(job, budget, condition, replicas) + _expired_leases(job.failures)
+
+
+def why_of_endpoint(job: JobState, endpoint: EndpointCondition | None, *, budget: int | None, replicas: int) -> str:
+    """Returns the sentence for a job of an endpoint, which is None if the job's tenant no longer has it."""
+    if job.status not in {"pending", "blocked"}:
+        return why(job, budget=budget, condition=None, replicas=replicas)
+    if endpoint is None:
+        return f"endpoint {job.destination} was deleted, so a replica discards the job"
+    place, sendable = _place(job, budget)
+    if phrase := endpoint_why.obstacle(endpoint):
+        place = f"endpoint {job.destination} {phrase}; {place}"
+    elif sendable:
+        place += f"; {_for_slot(job) if replicas else obstacle(None)}"
+    return place + _expired_leases(job.failures)
 
 
 def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -140,11 +158,22 @@ def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
 
 
 def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
+    if reason == "no subscriber":
+        return (
+            f"discarded at {instant(job.finished_at)}: no subscriber, as no endpoint of its tenant wanted it"
+        )
+    if reason == "endpoint deleted":
+        return f"discarded at {instant(job.finished_at)}, since its endpoint was deleted"
+    if reason == "forbidden":
+        detail = "its topic was not in the catalogue, or the endpoint is another tenant's"
+        return f"discarded at {instant(job.finished_at)} as forbidden, since {detail}"
     detail = ""
     if reason == "filtered":
         detail = f", since its payload did not pass the filter of {job.destination}"
     elif reason == "expired" and job.expires_at and job.finished_at and job.expires_at <= job.finished_at:
         detail = f", since its expires_at was {instant(job.expires_at)}"
+    elif reason == "expired" and is_endpoint(job.destination or ""):
+        detail = ", since it was older than endpoints.discard_after_s"
     elif reason == "expired":
         detail = f", since it was older than the max_age_s of {job.destination}"
     ended = f"discarded at {instant(job.finished_at)} as {described(reason, job.superseded_by)}{detail}"
@@ -175,16 +204,20 @@ def _running(job: JobState, budget: int | None) -> str:
 
 def _waiting(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
     reasons = [] if job.paused_why is None else [f"destination {job.destination} is paused: {job.paused_why}"]
-    holder = job.holder
-    if holder is not None and holder.id != job.id:
-        reasons.append(f"waits behind job {holder.id} of the same entity, which {_holding(holder, budget)}")
-        sendable = holder.status == "pending" and holder.due_in_s <= 0
-    else:
-        sendable = job.due_in_s <= 0
-        reasons.append(f"due for {duration(-job.due_in_s)}" if sendable else _later(job, budget))
+    place, sendable = _place(job, budget)
+    reasons.append(place)
     if sendable and job.paused_why is None:
         reasons.append(_unsent(job, budget, condition, replicas))
     return "; ".join(reasons)
+
+
+def _place(job: JobState, budget: int | None) -> tuple[str, bool]:
+    """Returns where a waiting job stands, and whether it or the holder of its lane is due."""
+    holder = job.holder
+    if holder is not None and holder.id != job.id:
+        behind = f"waits behind job {holder.id} of the same entity, which {_holding(holder, budget)}"
+        return behind, holder.status == "pending" and holder.due_in_s <= 0
+    return (f"due for {duration(-job.due_in_s)}", True) if job.due_in_s <= 0 else (_later(job, budget), False)
 
 
 def _holding(holder: Holder, budget: int | None) -> str:
@@ -218,11 +251,15 @@ def _unsent(job: JobState, budget: int | None, condition: Condition | None, repl
     everywhere = condition is None or condition.breaker == "closed" or condition.affected == condition.replicas
     if everywhere and (reason := obstacle(condition)):
         return reason
-    behind = f", behind {counted(job.ahead, 'due job')} of its priority" if job.ahead else ""
     where = ""
     if condition is not None and condition.replicas < replicas:
         where = f"; configured at only {condition.replicas} of {replicas} replicas"
-    return f"waiting for a free slot at {job.destination}{behind}{where}"
+    return _for_slot(job) + where
+
+
+def _for_slot(job: JobState) -> str:
+    behind = f", behind {counted(job.ahead, 'due job')} of its priority" if job.ahead else ""
+    return f"waiting for a free slot at {job.destination}{behind}"
 
 
 def _attempt(attempts: int, own: int | None, budget: int | None) -> str:

@@ -14,6 +14,7 @@ from relay.model.destination import Role
 from relay.web.admin import api, changes, destinations, login, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
 from relay.web.admin.endpoints import api as endpoints_api
+from relay.web.admin.endpoints import pages as endpoint_pages
 from relay.web.admin.guard import Guard, SafeHeaders
 from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
@@ -29,7 +30,7 @@ def routes(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, b
 def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, base: str = ADMIN_PATH) -> Mount:
     """Returns everything below `base`. `tokens` has at least one token, by role."""
     access = Access(tokens)
-    templating = Templating(access, service.replica, base)
+    templating = Templating(access, service.replica, base, has_endpoints=service.has_endpoints)
     guesses = Guesses()
     guard = Guard(access, templating.explain, guesses, sign_on, base)
     api_guard = Guard(access, api.explain, guesses, sign_on, base)
@@ -56,6 +57,7 @@ def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, ba
             *pages.routes(service, guard, templating),
             *destinations.page_routes(service, guard, templating),
             *replays.page_routes(service, guard, templating),
+            *endpoint_pages.routes(service, guard, templating),
         ],
         middleware=[Middleware(SafeHeaders), Middleware(PublicPath, base)],
         exception_handlers={HTTPException: refused},

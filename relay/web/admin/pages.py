@@ -8,6 +8,8 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.discard import DISCARD_REASONS
+from relay.model.endpoint import is_endpoint
+from relay.operator.endpoints.scope import is_name
 from relay.operator.status import Forecast
 from relay.operator.tail import WIDTH
 from relay.operator.traffic import PERIODS
@@ -67,6 +69,8 @@ class OutboxPages(Pages):
     async def destination(self, request: Request, session: Session) -> Response:
         """Shows one destination."""
         name, period = request.path_params["name"], chosen(request.query_params, "period", PERIODS) or "1h"
+        if is_endpoint(name):
+            return self._guard.redirect(f"/endpoints/{name}" if is_name(name) else "/endpoints")
         overview = await self._service.overview()
         found = [each for each in overview.destinations if each.status.name == name]
         if not found:

@@ -8,7 +8,7 @@ from starlette.exceptions import HTTPException
 
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, Role
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoint import PREFIX, EndpointPolicy
 from relay.operator.audit import Operation, audit_log
 from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
@@ -101,6 +101,8 @@ class AdminService:
         endpoints: EndpointPolicy | None = None,
     ) -> None:
         self.tenants = Tenants(database, endpoints)
+        self.has_endpoints = endpoints is not None
+        self._endpoints_budget = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
         self._viewer_payloads = viewer_payloads
         self.replica = replica
         self.local = local
@@ -192,7 +194,7 @@ class AdminService:
         found = await self.summaries([job_id])
         if not found:
             raise HTTPException(404, f"there is no job {job_id}; retention deletes finished jobs")
-        budgets = {name: each.retry.max_attempts for name, each in self._destinations.items()}
+        budgets = {name: each.retry.max_attempts for name, each in self._destinations.items()} | self._endpoints_budget
         content = self.shows_payloads(role)
         [details] = await self._jobs().show(str(job_id), by_key=False, budgets=budgets, content=content)
         if not content:

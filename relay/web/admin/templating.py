@@ -21,12 +21,13 @@ _TITLES = {403: "Not allowed", 404: "Not found", 409: "Refused", 429: "Too many 
 class Templating:
     """Renders templates; `here` is the name of this replica, and links begin with `base`."""
 
-    def __init__(self, access: Access, here: str, base: str) -> None:
+    def __init__(self, access: Access, here: str, base: str, *, has_endpoints: bool = False) -> None:
         self._access = access
         self._templates = environment("relay.web.admin")
         self._templates.globals.update(
             base=base,
             here=here,
+            has_endpoints=has_endpoints,
             version=__version__,
             form_token_name=FORM_TOKEN,
             behind_cap=BEHIND_CAP,

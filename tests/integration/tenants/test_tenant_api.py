@@ -26,6 +26,7 @@ API = "/admin/api"
 
 class _Unused:
     replica = "here"
+    has_endpoints = True
 
 
 ROUTES = [

@@ -150,6 +150,7 @@ def all_routes(routes: Sequence[BaseRoute], prefix: str = "") -> Iterator[tuple[
 def test_these_tables_list_exactly_the_existing_routes() -> None:
     class Somewhere:
         replica = "here"
+        has_endpoints = True
 
     found = list(all_routes([mount(cast("AdminService", Somewhere()), TOKENS, SignOn())]))
     found = [(method, path) for method, path in found if not is_for_endpoints(path)]

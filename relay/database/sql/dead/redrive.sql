@@ -20,7 +20,7 @@ WITH found AS MATERIALIZED (
             WHERE k.id = i.id
               AND (k.status = 'dead' OR (k.status = 'done' AND %(delivered)s::boolean)
                    -- An erasure by an earlier release leaves the reason.
-                   OR (k.status = 'discarded' AND k.discard_reason IS NOT NULL
+                   OR (k.status = 'discarded' AND k.discard_reason NOT IN ('no subscriber', 'endpoint deleted')
                        AND (SELECT bool_or(o.verb = 'erase') FROM outbox.operation o WHERE o.job_id = k.id) IS NOT TRUE))
               AND (k.holds_lane OR k.entity_key IS NULL OR %(force)s::boolean)
               FOR UPDATE

@@ -6,6 +6,9 @@
 -- `due` are pending jobs, `lanes` are unfinished jobs with an entity key; `dead`, `unrouted` and `running` are the jobs
 -- in that status. Of the running jobs only the first `width` by destination are scanned.
 --
+-- Without a `destination`, `dead` reads the ranges before and behind the endpoints, whose names continue in hexadecimal.
+-- Their dead jobs concern their tenants, and can be very many.
+--
 -- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. The order by id is nearly
 -- that of the inserts, so `newest` ends a minute before `since`, and `oldest` a minute after `until`. `error` is the
 -- class and detail of the last attempt. `due` selects the pending jobs whose time has come, or has not. A filter that
@@ -16,7 +19,12 @@
 --         only be read from that index. With an equality and an order by id instead, a planner that misjudges the
 --         number of rows would walk job_pkey.
 -- order   that of the index; running jobs by id. `run_at` is returned as text too, which is exact.
-WITH scanned AS MATERIALIZED (
+WITH past_endpoints AS MATERIALIZED (
+    SELECT least('ep.g', outbox.after_endpoints(greatest(%(after_destination)s::text, 'ep.'))) AS name
+     WHERE %(destination)s::text IS NULL
+       AND (%(after_destination)s::text < 'ep.' OR starts_with(%(after_destination)s::text, 'ep.'))
+),
+scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.id DESC) AS ordinal
@@ -65,9 +73,21 @@ WITH scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
            row_number() OVER (ORDER BY j.destination, j.id) AS ordinal
-       FROM outbox.job j
-      WHERE %(walk)s::text = 'dead' AND j.status = 'dead'
-        AND (j.destination, j.id) > (%(after_destination)s::text, %(after_id)s::bigint)
+       FROM ((SELECT k.*
+                FROM outbox.job k
+               WHERE %(walk)s::text = 'dead' AND %(destination)s::text IS NULL AND k.status = 'dead'
+                 AND (k.destination, k.id) > (%(after_destination)s::text, %(after_id)s::bigint) AND k.destination < 'ep.'
+               ORDER BY k.destination, k.id
+               LIMIT %(width)s)
+              UNION ALL
+             (SELECT k.*
+                FROM outbox.job k
+               WHERE %(walk)s::text = 'dead' AND k.status = 'dead'
+                 AND (k.destination, k.id)
+                     > (coalesce((SELECT p.name FROM past_endpoints p), %(after_destination)s::text),
+                        coalesce((SELECT 0 FROM past_endpoints), %(after_id)s::bigint))
+               ORDER BY k.destination, k.id
+               LIMIT %(width)s)) j
       ORDER BY j.destination, j.id
       LIMIT %(width)s)
      UNION ALL
@@ -110,6 +130,7 @@ found AS MATERIALIZED (
                   (%(status)s::text IS NULL OR s.status = %(status)s::text)
                   AND (%(due)s::boolean IS NULL OR (s.status = 'pending' AND (s.run_at <= now()) = %(due)s::boolean))
                   AND (%(destination)s::text IS NULL OR s.destination = %(destination)s::text)
+                  AND (%(destination)s::text IS NOT NULL OR %(walk)s::text <> 'dead' OR NOT starts_with(s.destination, 'ep.'))
                   AND (%(topic)s::text IS NULL OR s.topic = %(topic)s::text
                        OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1))))
                   AND (%(entity_key)s::text IS NULL OR s.entity_key = %(entity_key)s::text)

@@ -8,7 +8,7 @@
 SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.priority,
        j.attempts, j.claims, j.max_attempts, j.holds_lane, j.redrive,
        j.created_at, j.scheduled_at, j.run_at, j.finished_at,
-       j.expires_at, j.discard_reason, j.superseded_by, j.revived IS TRUE AS revived,
+       j.expires_at, j.discard_reason, j.superseded_by, j.tenant, j.revived IS TRUE AS revived,
        CASE j.status WHEN 'running' THEN split_part(j.locked_by, ' ', 1) END AS locked_by, j.locked_until,
        CASE j.status WHEN 'done' THEN j.locked_by::integer END AS answer,
        CASE WHEN j.status = 'done' AND j.locked_by IS NOT NULL

@@ -1,11 +1,12 @@
 -- Unrouted jobs and the current subscribers of their topic: scans `width` of them after the id `after`. Returns a row
--- for each job scanned; `names` is null if its topic does not match the filter.
+-- for each job scanned; `names` is null if its topic does not match the filter. A job with a tenant is `in_catalogue` if
+-- endpoints can receive its topic.
 --
 -- locks   none; route.sql checks again.
--- index   job_unrouted; destination_topics.
+-- index   job_unrouted; destination_topics; topic_pkey and endpoint_slot.
 -- order   id.
 WITH scanned AS MATERIALIZED (
-    SELECT j.id, j.topic, j.entity_key
+    SELECT j.id, j.topic, j.entity_key, j.tenant
       FROM outbox.job j
      WHERE j.status = 'unrouted' AND j.id > %(after)s::bigint
      ORDER BY j.id
@@ -14,6 +15,8 @@ WITH scanned AS MATERIALIZED (
 SELECT s.id, s.topic, s.entity_key,
        CASE WHEN %(topic)s::text IS NULL OR s.topic = %(topic)s::text
               OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1)))
-            THEN outbox.subscribers(s.topic) END AS names
+            THEN outbox.subscribers(s.topic) || e.names END AS names,
+       e.names IS NOT NULL AS in_catalogue
   FROM scanned s
+ CROSS JOIN LATERAL outbox.endpoints_of(s.tenant, s.topic) AS e (names)
  ORDER BY s.id

@@ -8,10 +8,9 @@ from relay.operator.endpoints.scope import Scope
 
 
 class Tenants:
-    """Without a `policy` the replica has no section `endpoints`, and everything but `configured` raises RelayError."""
+    """Without a `policy` the replica has no section `endpoints`, and everything raises RelayError."""
 
     def __init__(self, database: Database, policy: EndpointPolicy | None) -> None:
-        self.configured = policy is not None
         self._database = database
         self._policy = policy
 

@@ -1,0 +1,5 @@
+-- The settings of endpoints that `relay sync` has written. Returns no row if endpoints were never enabled.
+--
+-- locks   none.
+-- index   endpoint_setting_pkey.
+SELECT s.enabled, s.max_per_tenant, s.insecure_http FROM outbox.endpoint_setting s

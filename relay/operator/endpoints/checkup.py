@@ -1,0 +1,56 @@
+"""The part of `relay check` that compares the section `endpoints` with the database."""
+
+from collections.abc import Sequence
+from typing import Literal
+
+from relay.config.keyring import Keyring
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.model.endpoint import EndpointPolicy
+from relay.operator.endpoints import catalogue
+from relay.rules.text import counted
+
+Verdict = tuple[Literal["ok", "warning", "fault"], str]
+
+
+async def without_section(database: Database) -> list[Verdict]:
+    """Returns a fault if jobs are routed to endpoints, which a replica with this configuration would not send."""
+    [setting] = await database.transact(("endpoint_setting", {}))
+    if not any(row.enabled for row in setting):
+        return []
+    sentence = (
+        "enabled in the database, but this configuration has no section endpoints, so its replicas would send nothing "
+        "to them: add the section, or first run `relay sync` with endpoints.enabled set to false"
+    )
+    return [("fault", sentence)]
+
+
+async def with_section(database: Database, policy: EndpointPolicy, *, generation: int) -> list[Verdict]:
+    """Returns a verdict on the catalogue, and one on the keys."""
+    setting, keys = await database.transact(("endpoint_setting", {}), ("endpoint_keys", {}))
+    return [await _catalogue(database, policy, setting, generation), _keys(keys, Keyring(policy.keys).ids)]
+
+
+async def _catalogue(database: Database, policy: EndpointPolicy, setting: Sequence[Row], generation: int) -> Verdict:
+    if sentence := await catalogue.obstacle(database, policy, generation=generation):
+        return "fault", f"`relay sync` would refuse: {sentence}"
+    if not setting:
+        return "warning", "not in the database yet; run `relay sync`"
+    names = ("enabled", "max_per_tenant", "insecure_http")
+    differences = [name for name in names if getattr(setting[0], name) != getattr(policy, name)]
+    differences += sorted({f"topic {each.name}" for each in {*policy.topics} ^ {*await catalogue.topics(database)}})
+    if differences:
+        return "warning", f"the database differs from this configuration in {', '.join(differences)}; run `relay sync`"
+    return "ok", f"the catalogue of {counted(len(policy.topics), 'topic')} matches the configuration"
+
+
+def _keys(counts: Sequence[Row], ids: Sequence[str]) -> Verdict:
+    if missing := [row for row in counts if row.key_id not in ids]:
+        number, keys = sum(row.endpoints for row in missing), ", ".join(row.key_id for row in missing)
+        return "fault", (
+            f"endpoints.keys lacks the key of {counted(number, 'endpoint')} ({keys}), so a replica with this "
+            "configuration would send nothing to them; add that key again"
+        )
+    if older := sum(row.endpoints for row in counts if row.key_id != ids[0]):
+        return "ok", f"another key than the first encrypts {counted(older, 'endpoint')} until `relay endpoint rekey`"
+    return "ok", f"the first key encrypts every endpoint ({sum(row.endpoints for row in counts):,})"

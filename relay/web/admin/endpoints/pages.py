@@ -1,0 +1,82 @@
+"""The operator's pages for endpoints. They show no secret, and of a URL only the origin."""
+
+from functools import partial
+from typing import Literal
+from urllib.parse import urlencode
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from relay.operator.endpoints import oversight, viewing
+from relay.web.admin.access import Session
+from relay.web.admin.guard import Guard
+from relay.web.admin.params import filters_in
+from relay.web.admin.service import AdminService
+from relay.web.admin.templating import Pages, Templating
+
+Verb = Literal["disable", "enable"]
+_FILTERS = ("search", "state")
+_SHOWN = 50
+
+
+def routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
+    """Returns the routes of these pages, below /admin."""
+    pages = EndpointPages(service, guard, templating)
+    return [
+        guard.get("/endpoints", pages.find, query=(*_FILTERS, "cursor")),
+        guard.get("/endpoints/{name}", pages.endpoint),
+        guard.get("/endpoints/{name}/disable", partial(pages.preview, "disable"), "admin"),
+        guard.post("/endpoints/{name}/disable", partial(pages.change, "disable")),
+        guard.get("/endpoints/{name}/enable", partial(pages.preview, "enable"), "admin"),
+        guard.post("/endpoints/{name}/enable", partial(pages.change, "enable")),
+    ]
+
+
+class EndpointPages(Pages):
+    """The handlers."""
+
+    async def find(self, request: Request, session: Session) -> Response:
+        """Shows a page of the endpoints that match."""
+        filters = filters_in(request.query_params, _FILTERS)
+        found = await oversight.find(
+            self._service.tenants.database,
+            filters.get("search", ""),
+            condition=filters.get("state"),
+            most=_SHOWN,
+            cursor=request.query_params.get("cursor") or None,
+        )
+        return self._templating.page(
+            session,
+            "endpoints.html",
+            filters=filters,
+            conditions=oversight.CONDITIONS,
+            endpoints=found.endpoints,
+            following=found.cursor and urlencode({**filters, "cursor": found.cursor}),
+        )
+
+    async def endpoint(self, request: Request, session: Session) -> Response:
+        """Shows one endpoint, and all endpoints of its tenant with what they wait for."""
+        name = request.path_params["name"]
+        scope = await self._service.tenants.owner(name)
+        return self._templating.page(
+            session,
+            "endpoint.html",
+            endpoint=await viewing.show(scope, name, with_url=False),
+            all_of_tenant=await viewing.list_endpoints(scope, with_url=False),
+            cap=viewing.COUNT_CAP,
+            operations=await self._service.operations(name),
+        )
+
+    async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
+        """Shows what disabling or enabling would do, with the form that does it."""
+        name = request.path_params["name"]
+        shown = await viewing.show(await self._service.tenants.owner(name), name, with_url=False)
+        return self._templating.page(session, "endpoint_state.html", verb=verb, endpoint=shown, cap=viewing.COUNT_CAP)
+
+    async def change(self, verb: Verb, request: Request, session: Session) -> Response:
+        """Disables or enables an endpoint."""
+        name, given = request.path_params["name"], await self._guard.form(request, session)
+        scope = await self._service.tenants.owner(name, session.actor, given.get("why") or None)
+        await (oversight.disable if verb == "disable" else oversight.enable)(scope, name)
+        return self._guard.redirect(f"/endpoints/{name}")
