@@ -159,9 +159,7 @@ def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
 
 def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
     if reason == "no subscriber":
-        return (
-            f"discarded at {instant(job.finished_at)}: no subscriber, as no endpoint of its tenant wanted it"
-        )
+        return f"discarded at {instant(job.finished_at)}: no subscriber, as no endpoint of its tenant wanted it"
     if reason == "endpoint deleted":
         return f"discarded at {instant(job.finished_at)}, since its endpoint was deleted"
     if reason == "forbidden":
