@@ -116,7 +116,8 @@ class Outbox:
 
     def add_endpoint(self, tenant: str, topics: Sequence[str] = ("*",)) -> str:
         """Adds an endpoint that is signed with `secret`, until the end of the test. Returns its name."""
-        url = self.endpoint_url(tenant)
+        # At one path, the copies for two endpoints of a tenant would count as duplicates.
+        url = f"{self.endpoint_url(tenant)}/{os.urandom(4).hex()}"
         with self._arrived:
             try:
                 return _patiently(lambda: self._current().add_endpoint(tenant, url, topics, self.secret))
@@ -135,7 +136,7 @@ class Outbox:
         with self._arrived:
             if not self._wait(settled):
                 pytest.fail(f"jobs wait for {tenant} after {self.timeout_s:g} s; {self._state()}", pytrace=False)
-            return [each for each in self._accepted() if each.path == path]
+            return [each for each in self._accepted() if each.path.startswith(path)]
 
     def fail_next(self, status: int = 500, *, times: int = 1) -> None:
         """Answers the next requests with this status."""

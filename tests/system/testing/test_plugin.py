@@ -69,9 +69,10 @@ def test_the_application_adds_an_endpoint(outbox, application):
 def test_the_catalogue_is_back_after_a_truncation(outbox, application):
     application.execute("TRUNCATE outbox.topic")
     application.execute("TRUNCATE outbox.endpoint_setting")
-    outbox.add_endpoint("acme", ["order.shipped"])
+    for _ in range(2):
+        outbox.add_endpoint("acme", ["order.shipped"])
     application.cursor().executemany(INSERT, [("acme", "order.paid"), ("acme", "order.shipped")])
-    assert [(each.topic, each.signature) for each in outbox.received_by("acme")] == [("order.shipped", "valid")]
+    assert [(each.topic, each.signature) for each in outbox.received_by("acme")] == [("order.shipped", "valid")] * 2
 
 
 def test_an_unknown_topic_is_explained(outbox):
