@@ -9,7 +9,7 @@ import pytest
 
 ROOT = Path(__file__).parents[3]
 #: The commit of each release, and the number of its last migration.
-RELEASES = {"c051702": 9, "1bb7ded": 32}
+RELEASES = {"c051702": 9, "1bb7ded": 32, "09d82df": 42}
 
 
 def installed(commit: str) -> Path:

@@ -26,7 +26,7 @@ STORED = {
     "destination": "name = 'archive'",
 }
 # Schema 9 lets producers use every topic.
-TOPICS = {9: ["order.paid", "relay.switched"], 32: ["order.paid"]}
+TOPICS = {9: ["order.paid", "relay.switched"], 32: ["order.paid"], 42: ["order.paid"]}
 INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES (%s, %s, %s, '{}')"
 
 

@@ -25,7 +25,7 @@ async def test_every_surface_of_every_release_still_exists(
 
 
 def test_the_first_releases_have_lists() -> None:
-    assert {"c051702", "1bb7ded"} <= {release.name for release in RELEASES}
+    assert {"c051702", "1bb7ded", "09d82df"} <= {release.name for release in RELEASES}
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
