@@ -47,8 +47,11 @@ def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT
         with Sandbox() as sandbox:
             print("starting PostgreSQL, two replicas, a receiver and a shop ...", flush=True)
             with Postgres(sandbox) as postgres, open_view(plain=json) as view:
-                story: Story | Demo = (Story if tenants else Demo)(sandbox, postgres, view, seconds)
-                summary = asyncio.run(story.run())
+                summary: Summary | TenantsSummary
+                if tenants:
+                    summary = asyncio.run(Story(sandbox, postgres, view, seconds).run())
+                else:
+                    summary = asyncio.run(Demo(sandbox, postgres, view, seconds).run())
     except KeyboardInterrupt:
         print("interrupted; every process was stopped and every file removed", flush=True)
         return INTERRUPTED

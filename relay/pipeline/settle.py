@@ -137,6 +137,7 @@ def _log(batch: Sequence[Settlement], settled: Settled) -> None:
             event(logging.WARNING, "lease_lost", **about, claims=job.claims, noticed_by="settle")
         elif settlement.pauses:
             event(logging.WARNING, "destination_paused", **about, why=why)
+        elif settlement.status == "dead" and is_endpoint(job.destination):
+            event(logging.INFO, "job_dead", **about, attempts=job.attempts, why=why)
         elif settlement.status == "dead":
-            level = logging.INFO if is_endpoint(job.destination) else logging.WARNING
-            event(level, "job_dead", **about, attempts=job.attempts, why=why)
+            event(logging.WARNING, "job_dead", **about, attempts=job.attempts, why=why)
