@@ -6,8 +6,9 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Literal
 
+from relay.config.endpoint_input import checked_filter
 from relay.database.row import Row
-from relay.errors import UnreadableCredentialsError
+from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.endpoint import Credentials, EndpointState
 from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
@@ -82,6 +83,17 @@ async def _read(scope: Scope, name: str | None, *, with_url: bool) -> list[Endpo
     return [_endpoint(scope, row, with_url=with_url) for row in rows]
 
 
+def _filter(text: str | None) -> object:
+    """Returns a filter if it is valid. SQL stores any JSON object, also one that Python cannot read."""
+    if text is None:
+        return None
+    try:
+        checked_filter(text)
+    except InvalidFieldError:
+        return None
+    return json.loads(text)
+
+
 def _endpoint(scope: Scope, row: Row, *, with_url: bool) -> Endpoint:
     condition = row.into(EndpointCondition)
     why = endpoint_why.why(condition)
@@ -95,7 +107,7 @@ def _endpoint(scope: Scope, row: Row, *, with_url: bool) -> Endpoint:
         Endpoint,
         url=credentials and credentials.url,
         header_names=credentials and [header for header, _ in credentials.headers],
-        filter=row.filter and json.loads(row.filter),
+        filter=_filter(row.filter),
         next_try_at=endpoint_why.next_try_at(condition),
         why=why,
     )

@@ -1,6 +1,7 @@
 """A database with endpoints enabled and no replica, and the tenants acme and globex."""
 
 import dataclasses
+import re
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -15,9 +16,10 @@ from relay.local.sandbox import Sandbox
 from relay.operator.endpoints import changes
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.operator.endpoints.scope import Scope
-from tests.conftest import Connection
+from tests.conftest import EMPTY, Connection
 from tests.integration.tenants.policy import POLICY
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
+from tests.support.postgres import Postgres
 from tests.support.replica import Installation
 
 # Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
@@ -27,13 +29,22 @@ DONE = {**DEAD, "status": "'done'", "locked_by": "'204'"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
 
 
+@pytest.fixture(scope="session")
+async def with_indexes(postgres: Postgres, template: str) -> str:
+    """The DSN of the database that only these tests share, so that the indexes for endpoints are built once."""
+    dsn = postgres.create_database("of_tenants", template=template)
+    await migrate(dsn, endpoints=True)
+    return dsn
+
+
 @pytest.fixture
-async def database(database: str) -> str:
-    """The emptied database, with the indexes for endpoints and the catalogue."""
-    await migrate(database, endpoints=True)
-    async with Database(database, name="test", pool_size=1) as connections:
+async def database(with_indexes: str) -> str:
+    """That database, emptied, with the catalogue."""
+    async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
+        await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
+    async with Database(with_indexes, name="test", pool_size=1) as connections:
         await sync_catalogue(connections, POLICY, generation=0, actor="test")
-    return database
+    return with_indexes
 
 
 @pytest.fixture

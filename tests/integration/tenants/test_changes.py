@@ -55,6 +55,7 @@ async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: Scope) -
         ("description", "x" * 1025),
         ("headers", {"Relay-Topic": "hunter2"}),
         ("filter", '{"path": 7}'),
+        ("filter", '{"path": "$.a", "gte": Infinity}'),
         ("on_dead", "never"),
     ],
 )
@@ -89,6 +90,13 @@ async def test_an_endpoint_from_sql_is_sealed_when_it_is_read(acme: Scope, conne
     assert "waits for a replica" in (await viewing.show(acme, name, with_url=False)).why
     assert (await viewing.show(acme, name, with_url=True)).url == URL
     assert "hunter2" not in await stored(connection)
+
+
+async def test_an_unreadable_filter_from_sql_is_the_endpoints_fault(acme: Scope, connection: Connection) -> None:
+    deep = '{"not":' * 1_000 + "{}" + "}" * 1_000
+    await connection.execute("SELECT outbox.add_endpoint('acme', %s, filter => %s)", (URL, deep))
+    [shown] = await viewing.list_endpoints(acme, with_url=True)
+    assert (shown.filter, str(shown.fault).startswith("filter:")) == (None, True)
 
 
 async def test_a_rotation_repairs_a_secret_that_sql_has_imported(acme: Scope, connection: Connection) -> None:

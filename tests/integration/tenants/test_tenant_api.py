@@ -57,8 +57,8 @@ async def owned(acme: Scope, connection: Connection, receiver: Receiver) -> Owne
 
 
 @pytest.fixture(scope="module")
-async def shared(migrated: str) -> AsyncIterator[Site]:
-    async with site(migrated, endpoints=POLICY, viewer_payloads=False) as found:
+async def shared(with_indexes: str) -> AsyncIterator[Site]:
+    async with site(with_indexes, endpoints=POLICY, viewer_payloads=False) as found:
         yield found
 
 

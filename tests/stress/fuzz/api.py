@@ -12,15 +12,22 @@ import psycopg
 from hypothesis import given
 from hypothesis import strategies as st
 
+from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
+from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints.scope import Scope
 from relay.web.admin.openapi import document
+from tests.integration.tenants.conftest import URL, added
+from tests.integration.tenants.policy import policy
 from tests.integration.web.seed import seed
 from tests.integration.web.site import TOKENS, Site, form_token, log_in, site
 from tests.stress.fuzz.case import Check, came_to, texts
 from tests.support.postgres import Postgres
 
 _DOCUMENT = document()
+# No test event is allowed and no replica runs, so nothing is sent to a URL that was drawn.
+_POLICY = policy(tests_per_hour=0)
 _numbers = st.integers(-1, 130) | st.integers() | st.sampled_from([2**63 - 1, 2**63])
 _whole = st.recursive(
     st.one_of(st.none(), st.booleans(), _numbers, st.floats(allow_nan=False), texts),
@@ -38,7 +45,17 @@ _object = st.fixed_dictionaries(
         "by": texts | _whole,
     },
 )
+_endpoint = st.fixed_dictionaries(
+    {"url": st.just(URL) | texts.map(lambda text: f"http://127.0.0.1:9/{text}") | _whole},
+    optional={
+        "topics": st.lists(st.just("order.*") | texts, max_size=2),
+        "description": texts,
+        "headers": st.dictionaries(texts, texts, max_size=2),
+        "filter": st.fixed_dictionaries({"path": st.just("$.a") | texts, "eq": _whole}) | _whole,
+    },
+) | st.dictionaries(st.sampled_from(["secret", "overlap_s", "since", "cursor", "topic"]), texts | _whole, max_size=2)
 _content = st.one_of(
+    _endpoint.map(lambda given: json.dumps(given).encode()),
     _object.map(lambda given: json.dumps(given).encode()),
     _object.map(lambda given: json.dumps(given).encode()),
     st.dictionaries(texts, _whole, max_size=2).map(lambda given: json.dumps(given).encode()),
@@ -54,6 +71,7 @@ _asked = st.dictionaries(
 )  # fmt: skip
 _PAGES = ["/", "/login", "/dead", "/jobs", "/operations", "/dead/redrive", "/dead/discard", "/static/app.css"]
 _PAGES += ["/jobs/{id}", "/jobs/{id}/cancel", "/destinations/{name}", "/static/{name}", "/{name}"]
+_PAGES += ["/endpoints", "/endpoints/{name}"]
 _FORMS = ["/dead/redrive", "/dead/discard", "/jobs/{id}/cancel", "/destinations/{name}/pause", "/logout"]
 _ROUTES = [
     *((method.upper(), f"/admin/api{path}") for path, methods in _DOCUMENT["paths"].items() for method in methods),
@@ -80,8 +98,9 @@ def opened() -> Iterator[Check]:
         asyncio.Runner() as runner,
     ):
         dsn = postgres.create_database("fuzz")
-        runner.run(migrate(dsn))
-        context = site(dsn)
+        runner.run(migrate(dsn, endpoints=True))
+        endpoint = runner.run(_endpoint_of_acme(dsn))
+        context = site(dsn, endpoints=_POLICY)
         found = runner.run(context.__aenter__())
         program, browser, token = runner.run(_clients(found, dsn))
 
@@ -90,7 +109,9 @@ def opened() -> Iterator[Check]:
             route: tuple[str, str], place: str, asked: dict[str, str], content: bytes, headers: dict[str, bytes]
         ) -> None:
             method, pattern = route
-            path = pattern.replace("{id}", _quoted(place)).replace("{name}", _quoted(place))
+            if "{tenant}" in pattern and len(place) % 4:
+                pattern = pattern.replace("{tenant}", "acme").replace("{name}", endpoint)
+            path = pattern.replace("{tenant}", _quoted(place)).replace("{id}", _quoted(place)).replace("{name}", _quoted(place))
             client = program if "/api/" in path else browser
             query = urlencode(asked, errors="replace")
             if method == "POST" and client is browser:
@@ -103,6 +124,12 @@ def opened() -> Iterator[Check]:
         yield check
         runner.run(_end(program, browser))
         runner.run(context.__aexit__(None, None, None))
+
+
+async def _endpoint_of_acme(dsn: str) -> str:
+    async with Database(dsn, name="fuzz") as database:
+        await sync_catalogue(database, _POLICY, generation=0, actor="fuzz")
+        return await added(Scope(database, _POLICY, "acme", "fuzz"))
 
 
 async def _clients(found: Site, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:
@@ -128,4 +155,4 @@ def _well(answer: httpx.Response) -> None:
     assert answer.headers["x-content-type-options"] == "nosniff"
     if answer.headers.get("content-type") == "application/json":
         said: Mapping[str, Any] = answer.json()
-        assert answer.status_code == 200 or (said.keys() == {"error"} and said["error"])
+        assert answer.status_code == 200 or (said.keys() - {"field"} == {"error"} and said["error"])

@@ -8,6 +8,7 @@ from relay.cli.main import main
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces import lists, shapes
 from tests.release.upgrade.surfaces.declared import declared
+from tests.release.upgrade.surfaces.endpoints import of_endpoints
 from tests.release.upgrade.surfaces.observed import observed
 from tests.support.postgres import Postgres
 
@@ -20,6 +21,8 @@ async def test_every_surface_of_every_release_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
     today = declared() | await observed(sandbox, postgres, tmp_path)
+    if any("relay endpoint " in entry for release in RELEASES for entry in release.entries):
+        today |= await of_endpoints(sandbox, postgres, tmp_path)
     missing = [f"{release.name}: {entry}" for release in RELEASES for entry in release.missing(today)]
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 

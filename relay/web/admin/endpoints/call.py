@@ -68,7 +68,10 @@ class Call:
     def fields(self) -> Fields:
         """The settings of an endpoint in the body."""
         plain = {name: self.given.get(name) for name in ("url", "topics", "description", "headers", "on_dead")}
-        return Fields(**plain, filter=json.dumps(self.given["filter"]) if "filter" in self.given else None)
+        try:
+            return Fields(**plain, filter=json.dumps(self.given["filter"]) if "filter" in self.given else None)
+        except RecursionError:
+            raise InvalidFieldError("filter", "is nested too deeply") from None
 
 
 def parsed(body: bytes, schema: Mapping[str, Any]) -> dict[str, Any]:

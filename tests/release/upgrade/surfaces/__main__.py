@@ -9,6 +9,7 @@ from pathlib import Path
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces import lists
 from tests.release.upgrade.surfaces.declared import declared
+from tests.release.upgrade.surfaces.endpoints import of_endpoints
 from tests.release.upgrade.surfaces.observed import observed
 from tests.support.postgres import Postgres
 
@@ -16,7 +17,11 @@ from tests.support.postgres import Postgres
 def find() -> set[str]:
     """Returns the surfaces of the working tree."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, tempfile.TemporaryDirectory() as folder:
-        return declared() | asyncio.run(observed(sandbox, postgres, Path(folder)))
+        return declared() | asyncio.run(_scenarios(sandbox, postgres, Path(folder)))
+
+
+async def _scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+    return await observed(sandbox, postgres, folder) | await of_endpoints(sandbox, postgres, folder)
 
 
 def main() -> None:

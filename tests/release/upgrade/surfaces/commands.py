@@ -77,11 +77,12 @@ async def run(outbox: Outbox, lines: Iterable[str]) -> set[str]:
         code, output, _ = await outbox.relay(*line.format_map(outbox.jobs.get("billing", {})).split())
         found.add(f"exit relay {line}: {code}")
         if "--json" in line:
-            found |= _keys(re.sub(r"\{\w+\}", "ID", line), output)
+            found |= keys(re.sub(r"\{\w+\}", "ID", line), output)
     return found
 
 
-def _keys(line: str, output: str) -> set[str]:
+def keys(line: str, output: str) -> set[str]:
+    """Returns the keys of the JSON that a command has printed."""
     name = re.sub(r" --(json|yes|why test)", "", line)
     return {
         f"json relay {name}: {entry}" for each in output.splitlines() for entry in shapes.of_value(json.loads(each))
@@ -155,7 +156,7 @@ async def tail(outbox: Outbox) -> set[str]:
         while not line.done():
             await outbox.insert("billing", {"entity_key": "tailed"})
             await asyncio.wait([line], timeout=0.5)
-    return _keys("tail", line.result())
+    return keys("tail", line.result())
 
 
 async def listen(outbox: Outbox) -> set[str]:
@@ -168,7 +169,7 @@ async def listen(outbox: Outbox) -> set[str]:
             await client.post(url, json={}, headers=headers | {"Relay-Sequence": "1", "Relay-Attempt": "1"})
         line = await _next_json(output)
     # The keys of `headers` are those of the request above.
-    return {entry for entry in _keys("listen", line) if "headers." not in entry}
+    return {entry for entry in keys("listen", line) if "headers." not in entry}
 
 
 @contextlib.contextmanager
