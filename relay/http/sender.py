@@ -158,6 +158,14 @@ class Sender:
             self._transports[route] = Transport(dialler, self.pool, destination.connection_max_age_s)
         return self._transports[route]
 
+    async def load_authorities(self, tls: Tls) -> None:
+        """Read the certificate authorities in a thread, so that the first request does not stall the event loop.
+
+        A fault is left to that request, which reports it.
+        """
+        with contextlib.suppress(OSError, ShortageError):
+            await asyncio.to_thread(self._context, tls)
+
     def _context(self, tls: Tls) -> ssl.SSLContext:
         if tls not in self._contexts:
             # Without a descriptor, OpenSSL silently loads none of the system's authorities, and the context is kept.

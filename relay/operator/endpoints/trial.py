@@ -81,6 +81,8 @@ async def _job(transaction: Transaction, name: str, topic: str | None, subscribe
 
 async def _send(destination: Destination, job: Job) -> Trial:
     async with Sender() as sender:
+        if destination.url.startswith("https:"):
+            await sender.load_authorities(destination.tls)
         now_epoch_s, started_s = time.time(), time.monotonic()
         sent = [*headers(job, destination, int(now_epoch_s)), ("Relay-Test", "true")]
         result = concealed(await sender.send(destination, sent, job.body))

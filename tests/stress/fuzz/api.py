@@ -111,7 +111,11 @@ def opened() -> Iterator[Check]:
             method, pattern = route
             if "{tenant}" in pattern and len(place) % 4:
                 pattern = pattern.replace("{tenant}", "acme").replace("{name}", endpoint)
-            path = pattern.replace("{tenant}", _quoted(place)).replace("{id}", _quoted(place)).replace("{name}", _quoted(place))
+            path = (
+                pattern.replace("{tenant}", _quoted(place))
+                .replace("{id}", _quoted(place))
+                .replace("{name}", _quoted(place))
+            )
             client = program if "/api/" in path else browser
             query = urlencode(asked, errors="replace")
             if method == "POST" and client is browser:
