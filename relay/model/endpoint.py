@@ -37,7 +37,10 @@ class Credentials:
 
 
 class StoredEndpoint(NamedTuple):
-    """The columns of outbox.endpoint that a delivery needs. `filter` is JSON text."""
+    """The columns of outbox.endpoint that a delivery needs. `filter` is JSON text.
+
+    `usual` says that all its pending jobs are first attempts of the default priority.
+    """
 
     name: str
     tenant: str
@@ -48,6 +51,7 @@ class StoredEndpoint(NamedTuple):
     sealed: bytes
     failures: int = 0
     probing: bool = False
+    usual: bool = False
 
 
 class CatalogueTopic(NamedTuple):

@@ -102,6 +102,10 @@ class ClaimPolicy:
         now_s = self._clock()
         return sum(each.next_claim_s <= now_s for each in self._active.values())
 
+    def expect(self, name: str, *, only_usual: bool) -> None:
+        """Says whether the next claim of a destination would find only first attempts of the default priority."""
+        self._schedules[name].search.only_usual = only_usual
+
     def rests(self, name: str) -> bool:
         """Whether no due job of a destination is known."""
         return name not in self._active and not self._schedules[name].parked

@@ -36,12 +36,20 @@ class _RangeKey(NamedTuple):
     retries: bool
 
 
+_USUAL = _RangeKey(priority=1, retries=False)
+
+
 class Search:
     """Says where the next claim searches, and records how far claims have come."""
 
-    __slots__ = ("_backlog", "_began_s", "_continue_after", "_first_due", "_long_s", "_read_up_to", "_turn", "_width")
+    __slots__ = (
+        *("_backlog", "_began_s", "_continue_after", "_first_due", "_long_s"),
+        *("_read_up_to", "_turn", "_width", "only_usual"),
+    )
 
     def __init__(self) -> None:
+        #: Whether the next claim may leave out all ranges but the first attempts of the default priority.
+        self.only_usual = False
         self._width = 0
         self._turn = 0
         self._began_s = 0.0
@@ -74,8 +82,8 @@ class Search:
         overlap = _OVERLAP
         if rested or self._began_s - self._long_s >= _LONG_OVERLAP_EVERY_S:
             overlap, self._long_s = _LONG_OVERLAP, self._began_s
-        ranges = []
-        for key in _range_keys(self._turn):
+        ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
+        for key in [_USUAL] if only_usual else _range_keys(self._turn):
             width = self._rows(capacity, retries=key.retries)
             if width and (not self._continue_after or key in self._continue_after):
                 after = self._continue_after.get(key) or (

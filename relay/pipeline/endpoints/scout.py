@@ -48,6 +48,8 @@ class Claims(Protocol):
 
     def wake(self, name: str) -> None: ...
 
+    def expect(self, name: str, *, only_usual: bool) -> None: ...
+
 
 class EndpointScout:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
@@ -88,6 +90,7 @@ class EndpointScout:
     def want(self, name: str) -> bool:
         """Claims for an endpoint that may have due jobs. Returns True if the next step has to load it first."""
         if name in self._cache:
+            self._claims.expect(name, only_usual=False)
             self._claims.wake(name)
             return False
         # Any session can send a NOTIFY with any payload.
@@ -194,11 +197,17 @@ class EndpointScout:
             self.hurry()
 
     async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
-        loaded = self._cache.add(await self._store.load(names, probes=probes))
+        found = await self._store.load(names, probes=probes)
+        loaded, usual = self._cache.add(found), {each.name for each in found if each.usual}
         for name in loaded:
+            self._claims.expect(name, only_usual=name in usual)
             self._claims.wake(name)
         return loaded
 
     def _want_all(self, names: Iterable[str]) -> None:
+        """Unlike a NOTIFY, polls and walks repeat a job until it is claimed, so they need not widen a claim."""
         for name in names:
-            self.want(name)
+            if name in self._cache:
+                self._claims.wake(name)
+            else:
+                self.want(name)

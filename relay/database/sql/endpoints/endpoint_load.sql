@@ -4,6 +4,9 @@
 -- settle sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint costs nothing until one is.
 -- A name without a row belongs to a deleted endpoint, whose late jobs become a chore.
 --
+-- `usual` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves the
+-- claim seven of its eight ranges.
+--
 -- locks   the endpoints that are probing, SKIP LOCKED.
 -- index   endpoint_pkey; endpoint_probe; endpoint_chore_pkey; job_due.
 -- commit  does not wait for the disk, since a crash would only repeat a probe.
@@ -54,6 +57,16 @@ deleted AS (
      WHERE f.tenant IS NULL AND (SELECT min(c.added_at) FROM outbox.endpoint_chore c WHERE c.name = f.name) IS NULL
         ON CONFLICT DO NOTHING
 )
-SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.failures, f.probing
+SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.failures, f.probing,
+       ((SELECT j.priority = 1
+           FROM outbox.job j
+          WHERE j.status = 'pending' AND j.destination = f.name
+          ORDER BY j.priority, (j.attempts > 0), j.run_at, j.id
+          LIMIT 1)
+        AND (SELECT j.priority = 1 AND j.attempts = 0
+               FROM outbox.job j
+              WHERE j.status = 'pending' AND j.destination = f.name
+              ORDER BY j.priority DESC, (j.attempts > 0) DESC, j.run_at DESC, j.id DESC
+              LIMIT 1)) IS TRUE AS usual
   FROM found f
  WHERE f.ready AND (NOT f.probing OR NOT f.readable OR f.name IN (SELECT p.name FROM probe p WHERE p.due))
