@@ -19,7 +19,7 @@ CREATE FUNCTION outbox.check_endpoint(
 AS $$
 DECLARE
     outside text := (SELECT coalesce(min(quote_nullable(left(p.pattern, 255))), '')
-                       FROM unnest(topics[:101]) AS p (pattern)
+                       FROM unnest(topics[1:101]) AS p (pattern)
                       WHERE NOT EXISTS (SELECT FROM outbox.topic t WHERE p.pattern = ANY (t.patterns)));
     fault text[];
 BEGIN

@@ -83,7 +83,9 @@ def dump(postgres: Postgres, dsn: str, folder: Path, prefix: str = "") -> Dump:
         program(postgres, name, option, f"--dbname={dsn}", f"--file={folder / 'dump'}")
         return (folder / "dump").read_text()
 
-    roles = re.findall(rf"^.* (?:ROLE|TO) {prefix}outbox_.*$", output("pg_dumpall", "--roles-only"), re.MULTILINE)
+    # No migration creates outbox_endpoints, but an earlier test with endpoints may have, in the same cluster.
+    ours = rf"^.* (?:ROLE|TO) {prefix}outbox_(?!endpoints).*$"
+    roles = re.findall(ours, output("pg_dumpall", "--roles-only"), re.MULTILINE)
     objects = {"ROLES": [line.replace(f"{prefix}outbox_", "outbox_") for line in roles]}
 
     _, *parts = _HEADING.split(output("pg_dump", "--schema-only").replace(f"{prefix}outbox_", "outbox_"))
