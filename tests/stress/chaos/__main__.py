@@ -7,7 +7,9 @@ had to be healed, and nothing arrived twice but what was in flight when somethin
 of the relay reports has its event, and no event lacks its change. One destination has expiry, latest only and a filter:
 each must have discarded jobs, only such to which it applied, and never an entity's last state. Every third fault kills
 all of PostgreSQL at once, with claims that are not on its disk; in a minute it must have forgotten some, or the run
-shows nothing of that. Exit code 1 and the reasons, if not.
+shows nothing of that. Tenants add, change, pause, disable and delete endpoints all the while: an event reaches exactly
+the endpoints that its INSERT could see, signed with their own secrets, and never at a URL that was replaced before.
+Exit code 1 and the reasons, if not.
 """
 
 import argparse
@@ -22,7 +24,7 @@ from psycopg import AsyncConnection
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.chaos import oracle, rules
+from tests.stress.chaos import oracle, rules, tenant_oracle, tenants
 from tests.stress.chaos.drain import drained
 from tests.stress.chaos.faults import Faults
 from tests.stress.chaos.fleet import Fleet
@@ -47,9 +49,9 @@ TELLING_S = 60
 async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> oracle.Verdict:
     """One run; the verdict."""
     dsn = postgres.create_database("chaos")
-    await migrate(dsn)
+    await migrate(dsn, endpoints=True)
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        for file in ("history.sql", "changes.sql"):
+        for file in ("history.sql", "changes.sql", "tenants.sql"):
             await connection.execute((Path(__file__).parent / file).read_bytes())
         for key in LOCKED + LOOSE:
             await connection.execute(b"INSERT INTO chaos.entity VALUES (%s)", (key,))
@@ -59,6 +61,7 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
         sandbox, dsn, receiver.port, REPLICAS,
         replica={"lease_s": LEASE_S, "drain_s": DRAIN_S, "termination_grace_s": GRACE_S},
         defaults={"deadline_s": DEADLINE_S, "failing_after_s": 0.5, "blocked_after_s": 1},
+        endpoints={**tenants.SETTINGS, "deadline_s": DEADLINE_S},
         destinations={"events": {
             "url": f"http://127.0.0.1:{receiver.port}/events", "topics": ["relay.*"], "on_dead": "skip",
             "secrets": [{"env": "CHAOS_SECRET"}],
@@ -70,20 +73,26 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
     await fleet.sync()
     for name in REPLICAS:
         await fleet.start(name)
-    producers = [*(Producer(dsn, f"{seed}-{n}") for n in range(4)), RuledProducer(dsn, f"{seed}-rules")]
+    customers = tenants.Customers(dsn, f"{seed}-customers", receiver.port)
+    producers = [
+        *(Producer(dsn, f"{seed}-{n}") for n in range(4)),
+        RuledProducer(dsn, f"{seed}-rules"),
+        tenants.TenantProducer(dsn, f"{seed}-tenants"),
+    ]
     faults = Faults(postgres, dsn, fleet, receiver, f"{seed}-faults", freeze_s=LEASE_S + RECLAIM_S)
     sampler = Sampler(dsn)
     async with asyncio.TaskGroup() as group:
         group.create_task(sampler.run())
-        for producer in producers:
+        for producer in (*producers, customers):
             group.create_task(producer.run())
         await faults.run(seconds)
         if seconds >= TELLING_S:
             await faults.crash_until_a_claim_is_forgotten()
         sampler.stopping = True
-        for producer in producers:
+        for producer in (*producers, customers):
             producer.stopping = True
     receiver.calm = True
+    await customers.resume_all()
     # Half of the runs redrive the dead first; the others end with lanes standing.
     finished = await drained(dsn, redrives=random.Random(f"{seed}-drain").random() < 0.5)
     # A replica may write an event at any time, which would arrive while the oracle reads.
@@ -103,6 +112,7 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
         await oracle.judge(connection, receiver.arrivals, verdict, fleet)
         await oracle.judge_events(connection, verdict)
         await oracle.judge_rules(connection, receiver.arrivals, verdict)
+        tenant_oracle.judge(await tenant_oracle.read(connection), receiver.arrivals, verdict)
     await runner.cleanup()
     committed, rolled_back = sum(p.committed for p in producers), sum(p.rolled_back for p in producers)
     print(f"faults: {' '.join(faults.done)}")

@@ -34,3 +34,10 @@ CREATE TRIGGER zz_failing AFTER UPDATE ON outbox.destination
     FOR EACH ROW WHEN (NOT OLD.failing AND NEW.failing) EXECUTE FUNCTION chaos.change('relay.destination.failing');
 CREATE TRIGGER zz_recovered AFTER UPDATE ON outbox.destination
     FOR EACH ROW WHEN (OLD.failing AND NOT NEW.failing) EXECUTE FUNCTION chaos.change('relay.destination.recovered');
+CREATE TRIGGER zz_failing AFTER UPDATE ON outbox.endpoint
+    FOR EACH ROW WHEN (NOT OLD.failing AND NEW.failing) EXECUTE FUNCTION chaos.change('relay.endpoint.failing');
+CREATE TRIGGER zz_recovered AFTER UPDATE ON outbox.endpoint
+    FOR EACH ROW WHEN (OLD.failing AND NOT NEW.failing) EXECUTE FUNCTION chaos.change('relay.endpoint.recovered');
+CREATE TRIGGER zz_disabled AFTER UPDATE ON outbox.endpoint
+    FOR EACH ROW WHEN (OLD.state <> 'disabled' AND NEW.state = 'disabled')
+    EXECUTE FUNCTION chaos.change('relay.endpoint.disabled');

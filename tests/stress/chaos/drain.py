@@ -9,9 +9,9 @@ from psycopg import AsyncConnection
 from tests.stress.chaos.faults import dead, redrive
 
 _PATIENCE_S = 90.0
-# Work that can still move: neither final nor standing behind a dead job.
+# Work that can still move: neither final nor standing behind a dead job. A chore may move those too.
 _MOVING = b"""
-SELECT count(*)
+SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore)
   FROM outbox.job j
  WHERE j.status IN ('pending', 'running', 'blocked', 'unrouted')
    AND NOT EXISTS (SELECT FROM outbox.job d

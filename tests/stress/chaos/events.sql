@@ -1,14 +1,16 @@
 -- Changes without an event of the same transaction, and events without such a change. No event is about the destination
--- that gets the events, or about an event.
+-- that gets the events, or about an event. An endpoint has only events of its own.
 WITH expected AS (
-    SELECT c.xid, c.topic, c.destination, array_remove(array_agg(c.job_id ORDER BY c.job_id), NULL) AS job_ids
+    SELECT c.xid, c.topic, coalesce(c.destination, '') AS destination,
+           array_remove(array_agg(c.job_id ORDER BY c.job_id), NULL) AS job_ids
       FROM chaos.change c
       LEFT JOIN outbox.job j ON j.id = c.job_id
      WHERE c.destination IS DISTINCT FROM 'events' AND starts_with(j.topic, 'relay.') IS NOT TRUE
+       AND coalesce(starts_with(c.destination, 'ep.'), false) = starts_with(c.topic, 'relay.endpoint.')
      GROUP BY c.xid, c.topic, c.destination
 ),
 written AS (
-    SELECT h.xid, e.topic, e.payload ->> 'destination' AS destination,
+    SELECT h.xid, e.topic, coalesce(e.payload ->> 'destination', '') AS destination,
            ARRAY(SELECT i::bigint FROM json_array_elements_text(e.payload #> '{data,job_ids}') i) AS job_ids
       FROM outbox.job e
       JOIN chaos.history h ON h.job_id = e.id AND h.was IS NULL

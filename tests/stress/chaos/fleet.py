@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
+from tests.support.endpoints import KEY
 
 ROOT = Path(__file__).parents[3]
 DEADLINE_S = 0.5
@@ -45,6 +46,13 @@ def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]
             for policy in ("block", "skip")
         },
     }
+    if "endpoints" in groups:
+        # Endpoints inherit no header from `defaults`, so a signature's prefix names the replica.
+        usual["endpoints"] = {
+            "keys": [{"env": "ENDPOINT_KEY"}],
+            "signatures": [{"header": "X-Replica", "prefix": f"{name}="}],
+            **{key: usual["defaults"][key] for key in ("deadline_s", "connect_timeout_s", "retry")},
+        }
     return {group: {**content, **groups.get(group, {})} for group, content in usual.items()}
 
 
@@ -57,7 +65,7 @@ class Fleet:
         self._sandbox = sandbox
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("RELAY_")}
-        self._environment = {**inherited, "CHAOS_SECRET": SECRET, "PYTHONPATH": str(ROOT)}
+        self._environment = {**inherited, "CHAOS_SECRET": SECRET, "ENDPOINT_KEY": KEY, "PYTHONPATH": str(ROOT)}
         for name in names:
             self._file(name).write_text(json.dumps(configuration(dsn, port, name, **groups)))
 

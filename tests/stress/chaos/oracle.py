@@ -28,6 +28,8 @@ SELECT h.job_id, h.destination, h.entity_key
 """
 # What the relay gave up at its deadline is sent again, and the receiver, slow on a busy machine, may have accepted it.
 _GIVEN_UP = b"SELECT job_id, attempt FROM outbox.attempt WHERE error_class = 'deadline'"
+# tenant_oracle.py judges the jobs that were discarded for these reasons.
+_OF_TENANTS = ("endpoint deleted", "no subscriber")
 _EVENTS = b"SELECT count(*) FROM outbox.job WHERE destination = 'events'"
 
 
@@ -65,6 +67,11 @@ class Verdict:
     events: int = 0
     events_missing: int = 0
     events_extra: int = 0
+    endpoint_changes: int = 0
+    endpoint_deliveries: int = 0
+    endpoint_deleted: int = 0
+    leaked: int = 0
+    stale: int = 0
     # The jobs that may have arrived again, where that is known.
     repeatable: set[int] | None = None
     faults: list[str] = field(default_factory=list)
@@ -141,7 +148,8 @@ def _fates(
             setattr(verdict, discard_reason, getattr(verdict, discard_reason) + 1)
         elif status in {"pending", "blocked"} and (destination, entity_key) in standing:
             verdict.behind_dead += 1
-        elif destination != "events":  # an event may have been written just before the replicas stopped
+        # An event may have been written just before the replicas stopped.
+        elif destination != "events" and discard_reason not in _OF_TENANTS:
             verdict.lost += 1
             verdict.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
         if in_time := [a for a in accepted if (id_, a.attempt) not in given_up]:

@@ -5,7 +5,8 @@ import hashlib
 import random
 import time
 from collections import Counter
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from aiohttp import web
 
@@ -13,13 +14,15 @@ from aiohttp import web
 POISON_FAILS = 6
 # Recorded for an answer that comes after the sender's deadline, whatever it says: to the sender it is a failure.
 LATE = 299
+_SIGNED = ("webhook-timestamp", "webhook-signature")
 
 
 @dataclass
 class Arrival:
     """One request as the receiver saw it; times are monotonic seconds, `status` None while it is unanswered.
 
-    `closed_s` is when it was answered, or before that its sender went: gave it up, or was killed.
+    `closed_s` is when it was answered, or before that its sender went: gave it up, or was killed. An endpoint's
+    path also has the `revision` of its URL.
     """
 
     destination: str
@@ -34,6 +37,8 @@ class Arrival:
     ended_s: float | None = None
     status: int | None = None
     closed_s: float | None = None
+    revision: int = 0
+    headers: Mapping[str, str] = field(default_factory=dict)
 
 
 class Receiver:
@@ -56,6 +61,7 @@ class Receiver:
         """Listens; the caller cleans the runner up."""
         application = web.Application()
         application.router.add_post("/{destination}", self._answer)
+        application.router.add_post("/{destination}/{revision}", self._answer)
         runner = web.AppRunner(application, access_log=None, handler_cancellation=True)
         await runner.setup()
         site = web.TCPSite(runner, "127.0.0.1", 0)
@@ -71,9 +77,11 @@ class Receiver:
             entity_key=request.headers.get("Relay-Entity-Key"),
             key=request.headers["Idempotency-Key"],
             body=await request.read(),
-            replica=request.headers["X-Replica"],
+            replica=request.headers["X-Replica"].partition("=")[0],
             redrive="Relay-Redrive" in request.headers,
             began_s=time.monotonic(),
+            revision=int(request.match_info.get("revision", 0)),
+            headers={name: request.headers[name] for name in _SIGNED if name in request.headers},
         )
         self.began(arrival)
         job = (arrival.destination, arrival.sequence)

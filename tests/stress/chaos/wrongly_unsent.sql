@@ -11,7 +11,7 @@ WITH job AS NOT MATERIALIZED (
 SELECT j.job_id, j.destination, d.discard_reason
   FROM chaos.history d
   JOIN job j ON j.job_id = d.job_id
- WHERE d.discard_reason IS NOT NULL
+ WHERE d.discard_reason NOT IN ('endpoint deleted', 'no subscriber')
    AND (-- A person had revived it.
         EXISTS (SELECT FROM chaos.history r
                  WHERE r.job_id = d.job_id AND r.was IN ('dead', 'done', 'discarded') AND r.at < d.at)

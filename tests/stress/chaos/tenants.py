@@ -1,0 +1,136 @@
+"""Tenants who keep changing their endpoints, and the producer of their events."""
+
+import asyncio
+import base64
+import hashlib
+import json
+import random
+from collections.abc import Iterator
+from itertools import count
+
+from psycopg import AsyncConnection
+
+from tests.stress.chaos.producers import Producer
+
+CATALOGUE = ("order.paid", "order.shipped", "invoice.sent")
+SETTINGS = {
+    "topics": {topic: {} for topic in CATALOGUE},
+    "egress": ["127.0.0.1/32"],
+    "insecure_http": True,
+    "reveal": ["sequence"],
+    "probe_cap_s": 0.5,
+    "failing_after_s": 0.5,
+}
+#: The names differ only in ways that a careless comparison or encoding would lose.
+TENANTS = ("acme", "Acme", "acme ", "acmé", "acm%C3%A9")
+_PATTERNS = (["*"], ["*"], ["order.*"], ["order.paid", "invoice.sent"], ["invoice.*"])
+# Configured destinations subscribe to this topic, which is not in the catalogue.
+_INTERNAL = "event"
+_ENTITIES = ("order-0", "order-1", "order-2", None)
+_MOST = 12
+
+#: The states that a change leads from and to.
+_STATES = {
+    "pause": ("active", "paused"),
+    "resume": ("paused", "active"),
+    "disable": ("active", "disabled"),
+    "enable": ("disabled", "active"),
+}
+_CHANGES = ("add", "url", "topics", *_STATES, "delete")
+
+_ENDPOINTS = b"SELECT tenant, name, state, idempotency_key, description::integer FROM outbox.endpoint ORDER BY 4"
+# The description is the revision of the URL.
+_ADD = b"""
+INSERT INTO chaos.endpoint
+VALUES (outbox.add_endpoint(%(tenant)s, %(url)s, %(topics)s, description => '0', on_dead => %(on_dead)s,
+                            secret => %(secret)s, idempotency_key => %(path)s), %(path)s, %(tenant)s)
+"""
+_MOVE = b"SELECT outbox.change_endpoint(%s, %s, url => %s, description => %s)"
+_SUBSCRIBE = b"SELECT outbox.change_endpoint(%s, %s, topics => %s)"
+_SET_STATE = b"SELECT outbox.change_endpoint(%s, %s, state => %s)"
+_DELETE = b"SELECT outbox.delete_endpoint(%s, %s)"
+_RESUME_ALL = b"SELECT outbox.change_endpoint(tenant, name, state => 'active') FROM outbox.endpoint ORDER BY name"
+_NOTE = b"""
+INSERT INTO chaos.event
+SELECT %(key)s, %(tenant)s, %(topic)s,
+       coalesce(json_agg(json_build_array(name, state, topics, description::integer)), '[]')
+  FROM outbox.endpoint
+ WHERE tenant = %(tenant)s
+"""
+_ENQUEUE = b"""
+SELECT outbox.enqueue_ordered(%(topic)s, %(entity)s, %(payload)s::json,
+                              idempotency_key => %(key)s, tenant => %(tenant)s)
+"""
+
+
+def secret_of(path: str) -> str:
+    """The secret that the endpoint with this path imports."""
+    return "whsec_" + base64.b64encode(hashlib.sha256(path.encode()).digest()).decode()
+
+
+class TenantProducer(Producer):
+    """Inserts events of tenants, and notes in the same snapshot which endpoints they have."""
+
+    _numbers = count()
+
+    async def _insert(self, connection: AsyncConnection) -> None:
+        rng = self._rng
+        await connection.execute(b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        tenant, entity = rng.choice(TENANTS), rng.choice(_ENTITIES)
+        for _ in range(rng.choice((1, 1, 2))):
+            topic = _INTERNAL if rng.random() < 0.1 else rng.choice(CATALOGUE)
+            event = {"key": f"event-{next(self._numbers)}", "tenant": tenant, "topic": topic, "entity": entity}
+            await connection.execute(_NOTE, event)
+            await connection.execute(_ENQUEUE, {**event, "payload": json.dumps({"poison": rng.random() < 0.01})})
+
+
+class Customers(Producer):
+    """Makes one change in each transaction, and every kind of change in each round."""
+
+    def __init__(self, dsn: str, seed: str, port: int) -> None:
+        super().__init__(dsn, seed)
+        self._origin = f"http://127.0.0.1:{port}"
+        self._kinds = _rounds(self._rng)
+        self._numbers = count()
+
+    async def resume_all(self) -> None:
+        """Makes every endpoint active, so that the jobs it has kept are sent."""
+        async with await AsyncConnection.connect(self._dsn) as connection:
+            await connection.execute(_RESUME_ALL)
+
+    async def _transaction(self, connection: AsyncConnection) -> None:
+        await super()._transaction(connection)
+        await asyncio.sleep(self._rng.uniform(0.0, 0.4))
+
+    async def _insert(self, connection: AsyncConnection) -> None:
+        rng, kind = self._rng, next(self._kinds)
+        endpoints = await (await connection.execute(_ENDPOINTS)).fetchall()
+        before, after = _STATES.get(kind, (None, None))
+        possible = [each for each in endpoints if before in {None, each[2]}]
+        if kind == "add" and len(endpoints) < _MOST:
+            await self._add(connection)
+        elif kind != "add" and possible:
+            tenant, name, _, path, revision = rng.choice(possible)
+            statement, *arguments = {
+                "url": (_MOVE, f"{self._origin}/{path}/{revision + 1}", str(revision + 1)),
+                "topics": (_SUBSCRIBE, rng.choice(_PATTERNS)),
+                "delete": (_DELETE,),
+            }.get(kind, (_SET_STATE, after))
+            await connection.execute(statement, (tenant, name, *arguments))
+        else:
+            return
+        await connection.execute(b"INSERT INTO chaos.endpoint_change VALUES (%s)", (kind,))
+
+    async def _add(self, connection: AsyncConnection) -> None:
+        rng, path = self._rng, f"endpoint-{next(self._numbers)}"
+        endpoint = {"tenant": rng.choice(TENANTS), "path": path, "url": f"{self._origin}/{path}/0"}
+        choices = {"topics": rng.choice(_PATTERNS), "on_dead": rng.choice(("skip", "skip", "block"))}
+        await connection.execute(_ADD, {**endpoint, **choices, "secret": secret_of(path)})
+
+
+def _rounds(rng: random.Random) -> Iterator[str]:
+    """Additions, resumptions and enablings come twice, so that most endpoints are active."""
+    kinds = [*_CHANGES, "add", "resume", "enable"]
+    yield from ["add"] * len(TENANTS)
+    while True:
+        yield from rng.sample(kinds, len(kinds))

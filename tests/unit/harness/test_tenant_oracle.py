@@ -1,0 +1,97 @@
+"""The chaos run's oracle notices each way in which a tenant's event can go astray."""
+
+import datetime as dt
+from dataclasses import replace
+
+import pytest
+from standardwebhooks import Webhook
+
+from relay.local.sandbox import Sandbox
+from tests.stress.chaos import oracle
+from tests.stress.chaos.fleet import Fleet
+from tests.stress.chaos.receiver import Arrival
+from tests.stress.chaos.tenant_oracle import Copy, Endpoint, Event, Record, Seen, judge
+from tests.stress.chaos.tenants import secret_of
+
+OURS, THEIRS = (
+    Endpoint("ep.1", "endpoint-1", "acme", deleted=False),
+    Endpoint("ep.2", "endpoint-2", "Acme", deleted=False),
+)
+SEEN = Seen("ep.1", "active", ["order.*"], revision=1)
+EVENT = Event("acme", "order.paid", [SEEN])
+RECORD = Record([OURS, THEIRS], {"a": EVENT}, [Copy("a", "ep.1")], changes=2)
+
+
+def arrival(path: str = OURS.path, *, signer: str | None = None, sequence: int = 1, at_s: float = 0.0) -> Arrival:
+    signature = Webhook(secret_of(signer or path)).sign("a", dt.datetime.fromtimestamp(7, dt.UTC), "{}")
+    headers = {"webhook-timestamp": "7", "webhook-signature": signature}
+    times = {"began_s": at_s, "ended_s": at_s, "closed_s": at_s}
+    request = {"replica": "r", "redrive": False, "attempt": 1, "status": 204, "revision": 1, "headers": headers}
+    return Arrival(path, sequence, "order-0", "a", b"{}", **times, **request)
+
+
+def found(record: Record, *arrivals: Arrival) -> dict[str, int]:
+    verdict = oracle.Verdict(0)
+    judge(record, arrivals or [arrival()], verdict)
+    figures = {name: number for name in ("leaked", "lost", "stale") if (number := getattr(verdict, name))}
+    assert len(verdict.faults) == sum(figures.values())
+    return figures
+
+
+def test_an_event_at_its_tenants_endpoint_is_no_fault() -> None:
+    assert found(RECORD) == {}
+
+
+def test_an_event_at_another_tenants_endpoint_has_leaked() -> None:
+    assert found(RECORD, arrival(), arrival(THEIRS.path)) == {"leaked": 1}
+
+
+def test_a_request_with_another_endpoints_signature_has_leaked() -> None:
+    assert found(RECORD, arrival(signer=THEIRS.path)) == {"leaked": 1}
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        EVENT._replace(topic="invoice.sent"),
+        EVENT._replace(topic="order.internal"),
+        EVENT._replace(endpoints=[SEEN._replace(state="disabled")]),
+        EVENT._replace(endpoints=[]),
+    ],
+    ids=["another topic", "outside the catalogue", "disabled", "added later"],
+)
+def test_a_job_and_a_request_that_the_endpoint_did_not_want_have_leaked(event: Event) -> None:
+    assert found(replace(RECORD, events={"a": event})) == {"leaked": 2}
+
+
+def test_a_request_to_a_replaced_url_is_stale() -> None:
+    assert found(RECORD, replace(arrival(), revision=0)) == {"stale": 1}
+
+
+@pytest.mark.parametrize("state", ["active", "paused"])
+def test_an_event_without_a_job_for_a_subscriber_is_lost(state: str) -> None:
+    events = {"a": EVENT, "b": EVENT._replace(endpoints=[SEEN._replace(state=state)])}
+    copies = [*RECORD.copies, Copy("b", None, "no subscriber")]
+    assert found(replace(RECORD, events=events, copies=copies)) == {"lost": 1}
+
+
+@pytest.mark.parametrize(
+    ("reason", "deleted", "lost"),
+    [("endpoint deleted", True, 0), ("endpoint deleted", False, 1), ("forbidden", True, 1)],
+)
+def test_only_a_deleted_endpoint_may_lose_its_jobs(reason: str, lost: int, *, deleted: bool) -> None:
+    record = replace(RECORD, endpoints=[OURS._replace(deleted=deleted)], copies=[Copy("a", "ep.1", reason)])
+    assert found(record).get("lost", 0) == lost
+
+
+def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
+    verdict = oracle.Verdict(0)
+    judge(RECORD, [], verdict)
+    assert verdict.faults == ["no endpoint got a job: the run does not test tenants"]
+
+
+def test_an_endpoint_keeps_its_lanes_when_its_url_changes(sandbox: Sandbox) -> None:
+    verdict = oracle.Verdict(0)
+    overtaken = [arrival(sequence=2), replace(arrival(sequence=1, at_s=1.0), revision=2)]
+    oracle._order(overtaken, verdict, Fleet(sandbox, "", 0, []))
+    assert verdict.inversions == 1
