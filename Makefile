@@ -141,7 +141,8 @@ receivers: $(READY) ## run the code of docs/receive in every language (Debian: s
 	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
 
 browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
-	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py
+	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py \
+		tests/release/browser/test_endpoint_pages.py
 
 matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
 	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))

@@ -18,7 +18,7 @@ async def _keep(page: Page, name: str) -> None:
 async def test_the_overview_in_the_light_scheme(window: Open) -> None:
     async with window() as page:
         await page.goto("/admin/")
-        await page.set_viewport_size({"width": 1280, "height": 1290})
+        await page.set_viewport_size({"width": 1280, "height": 1250})
         await _keep(page, "overview-light")
 
 
