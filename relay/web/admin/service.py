@@ -28,9 +28,9 @@ from relay.operator.tail import EndedAttempt, newest
 from relay.operator.traffic import Step, traffic
 from relay.operator.vacuum import VacuumHolder
 from relay.rules.redrive import JobSummary, Report
-from relay.web.admin.endpoints.tenants import Tenants
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import DUE, chosen, selection
+from relay.web.admin.tenants import Tenants
 
 Verb = Literal["redrive", "discard", "retry", "cancel", "erase"]
 
