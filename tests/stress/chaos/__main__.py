@@ -74,11 +74,8 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
     for name in REPLICAS:
         await fleet.start(name)
     customers = tenants.Customers(dsn, f"{seed}-customers", receiver.port)
-    producers = [
-        *(Producer(dsn, f"{seed}-{n}") for n in range(4)),
-        RuledProducer(dsn, f"{seed}-rules"),
-        tenants.TenantProducer(dsn, f"{seed}-tenants"),
-    ]
+    of_tenants = tenants.TenantProducer(dsn, f"{seed}-tenants")
+    producers = [*(Producer(dsn, f"{seed}-{n}") for n in range(4)), RuledProducer(dsn, f"{seed}-rules"), of_tenants]
     faults = Faults(postgres, dsn, fleet, receiver, f"{seed}-faults", freeze_s=LEASE_S + RECLAIM_S)
     sampler = Sampler(dsn)
     async with asyncio.TaskGroup() as group:
@@ -86,10 +83,12 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
         for producer in (*producers, customers):
             group.create_task(producer.run())
         await faults.run(seconds)
+        # Each commit writes the claims before it to the disk, so with fewer commits a crash forgets one sooner.
+        customers.stopping = of_tenants.stopping = True
         if seconds >= TELLING_S:
             await faults.crash_until_a_claim_is_forgotten()
         sampler.stopping = True
-        for producer in (*producers, customers):
+        for producer in producers:
             producer.stopping = True
     receiver.calm = True
     await customers.resume_all()
