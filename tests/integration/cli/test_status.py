@@ -197,8 +197,8 @@ async def test_an_empty_outbox(relay: Relay) -> None:
     assert (await relay("status")).out.splitlines() == [advice, "replicas: none connected"]
     assert (await relay("job", "list")).out == "no job matches\n"
     assert (await relay("status", "--json")).json == {
-        "endpoints_enabled": False,
         "cap": 2_000, "destinations": [], "lanes": [], "unrouted": 0, "replicas": [], "vacuum_holder": None,
+        "endpoints_enabled": False,
     }  # fmt: skip
 
 

@@ -27,6 +27,7 @@ async def test_the_configured_destinations_are_registered_once(relay: Relay, con
         "not_configured": [],
         "left": [],
         "inherited": [],
+        "catalogue": False,
     }
 
 
@@ -80,6 +81,7 @@ async def test_a_removed_destination_stays_until_it_is_retired(
         "not_configured": [],
         "left": [],
         "inherited": [],
+        "catalogue": False,
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other', '{}')")
     assert await rows(connection, "SELECT destination FROM outbox.job") == [("finder",)]

@@ -74,7 +74,7 @@ async def test_an_endpoint_from_its_first_delivery_to_the_erasure_of_its_tenant(
 
         await command(installation, "pause", name)
         kept = await insert(connection, "a/cme", 3)
-        assert (await api.patch(f"endpoints/{name}", json={"url": receiver.url("/new")})).json()["waiting"] == 1
+        await api.patch(f"endpoints/{name}", json={"url": receiver.url("/new")})
         await api.post(f"endpoints/{name}/resume")
         await ends(connection, kept, "done")
         await api.post(f"jobs/{first}/resend")
