@@ -11,7 +11,7 @@ from click.shell_completion import CompletionItem
 from relay.cli.runner import actor
 from relay.config import load
 from relay.errors import RelayError
-from relay.model.discard import DISCARD_REASONS
+from relay.model.discard import REVOCABLE_REASONS
 from relay.rules.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
@@ -82,7 +82,7 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print one JS
 
 def discard_reason_option(effect: str) -> Option:
     """The option --discard-reason; `effect` is its help."""
-    return click.option("--discard-reason", type=click.Choice(DISCARD_REASONS), help=effect)
+    return click.option("--discard-reason", type=click.Choice(REVOCABLE_REASONS), help=effect)
 
 
 def since_option(event: str) -> Option:

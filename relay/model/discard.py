@@ -7,6 +7,8 @@ RuleReason = Literal["expired", "superseded", "filtered"]
 #: The reasons of the rules, and those that only the jobs of tenants can have.
 DiscardReason = RuleReason | Literal["no subscriber", "endpoint deleted", "forbidden"]
 DISCARD_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
+#: The reasons by which jobs can be selected: those of the jobs that a redrive can send after all.
+REVOCABLE_REASONS: tuple[DiscardReason, ...] = (*DISCARD_REASONS, "forbidden")
 
 
 class LaneJob(NamedTuple):

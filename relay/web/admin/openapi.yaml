@@ -154,7 +154,7 @@ paths:
         - name: discard_reason
           in: query
           description: Only jobs that this rule has discarded.
-          schema: {enum: [expired, superseded, filtered]}
+          schema: {enum: [expired, superseded, filtered, forbidden]}
         - name: due
           in: query
           description: Only pending jobs whose time has come (`now`), or that wait for a retry or their `run_at` (`later`).

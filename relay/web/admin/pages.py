@@ -7,7 +7,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.discard import DISCARD_REASONS
+from relay.model.discard import REVOCABLE_REASONS
 from relay.model.endpoint import is_endpoint
 from relay.operator.endpoints.scope import is_name
 from relay.operator.status import Forecast
@@ -124,7 +124,7 @@ class OutboxPages(Pages):
             counts=await self._service.job_counts(shared),
             shared=shared,
             names=await self._service.destination_names(),
-            discard_reasons=DISCARD_REASONS,
+            discard_reasons=REVOCABLE_REASONS,
             query=urlencode(filters),
         )
 

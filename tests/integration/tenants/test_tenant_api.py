@@ -180,12 +180,15 @@ async def test_an_error_names_its_field_and_nothing_is_written(
     for field, value in (
         *(("url", 7), ("url", "mailto:a"), ("topics", "*"), ("topics", [1]), ("topics", ["internal"])),
         *(("headers", {"X-A": 1}), ("filter", {"path": "\0"}), ("secret", "a"), ("idempotency_key", ""), ("uri", URL)),
+        *(("by", "\0"), ("by", "x" * 81), ("why", "\0"), ("why", "x" * 1_001)),
     ):
         answer = await application.post(path, content=json.dumps({"url": URL, field: value}))
         assert (answer.status_code, answer.json()["field"]) == (400, field)
     for content, status, start in ((b"{}", 400, "url:"), (b"[]", 400, "body:"), (b" " * 65_537, 413, "body:")):
         answer = await application.post(path, content=content)
         assert (answer.status_code, answer.json()["error"].split()[0]) == (status, start)
+    for field in ("entity", "key"):
+        assert (await application.get(f"{API}/v1/tenants/acme/jobs?{field}=%00")).json()["field"] == field
     assert await stored(connection) == before
 
 

@@ -11,6 +11,7 @@ from starlette.routing import Route
 
 from relay.errors import AllowanceError, InvalidFieldError
 from relay.model.destination import Role
+from relay.operator.endpoints.scope import check_text
 from relay.web.admin.api import ApiResponse, Body
 from relay.web.admin.endpoints.call import Call, parsed
 from relay.web.admin.endpoints.handlers import Handler, Handlers
@@ -51,5 +52,9 @@ async def _call(request: Request, role: Role, takes: Mapping[str, Any] | None) -
         return Call(request, role, {name: value for name, value in request.query_params.items() if value}, "", None)
     refuse_unknown(request.query_params, ())
     given = parsed(await body(request), takes)
+    for name, most in (("by", 80), ("why", 1_000)):
+        if len(text := given.get(name, "").strip()) > most or not (text.isprintable() or name == "why"):
+            raise InvalidFieldError(name, f"expected at most {most:,} characters, without control characters")
+        check_text(**{name: text})
     audit = Body(given, role, request.state.user)
     return Call(request, role, given, audit.actor, audit.why)

@@ -19,7 +19,7 @@ from relay.operator.endpoints import (
     trial,
     viewing,
 )
-from relay.operator.endpoints.scope import Scope
+from relay.operator.endpoints.scope import Scope, check_text
 from relay.web.admin.endpoints.call import Call
 from relay.web.admin.service import AdminService
 
@@ -112,6 +112,7 @@ class Handlers:
     async def _jobs(self, call: Call) -> object:
         texts = (call.given.get(name) for name in ("endpoint", "topic", "entity", "status", "key"))
         endpoint, topic, entity_key, status, key = texts
+        check_text(entity=entity_key, key=key)  # the filter has other names for these two
         wanted = history.JobFilter(endpoint, topic, entity_key, status, key, call.time("since"), call.time("until"))
         most, cursor = call.limit(history.MOST), call.given.get("cursor")
         return await history.list_jobs(self._scope(call), wanted, most=most, cursor=cursor)
