@@ -91,7 +91,7 @@ bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
 nightly: ## run the long forms of what .ci/run keeps short; takes some hours
-	$(MAKE) matrix versions package-test sample pages failover tracing transport hanging rate
+	$(MAKE) matrix versions package-test sample pages portal-pages failover tracing transport hanging rate
 	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
 	$(MAKE) cluster model
 	$(MAKE) chaos SECONDS=1800
@@ -140,9 +140,9 @@ producers: $(READY) ## run the code of docs/produce in every language (Debian: s
 receivers: $(READY) ## run the code of docs/receive in every language (Debian: see .ci/run)
 	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
 
-browser: $(READY) ## test the dashboard in Chromium (Debian: apt-get install chromium nginx-light npm)
+browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-get install chromium nginx-light npm)
 	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py \
-		tests/release/browser/test_endpoint_pages.py
+		tests/release/browser/test_endpoint_pages.py tests/release/browser/portal
 
 matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
 	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
@@ -235,6 +235,9 @@ sample: $(READY) ## count the pages that the sampled gauges read with 2 million 
 pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
 	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
 
+portal-pages: $(READY) ## count the database pages that each page of the portal reads with ENDPOINTS=100000 and JOBS=10000000
+	@$(BIN)/python -m tests.bench.portal_pages $(if $(ENDPOINTS),--endpoints $(ENDPOINTS)) $(if $(JOBS),--jobs $(JOBS))
+
 tracing: $(READY) ## measure deliveries per CPU second with tracing off, at 1 % and at 100 %
 	@$(BIN)/python -m tests.bench.tracing
 
@@ -265,7 +268,7 @@ surfaces: $(READY) ## record what programs can depend on as tests/release/upgrad
 	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces $(RELEASE)
 
 screenshots: $(READY) ## write docs/images/*.png
-	@$(BIN)/pytest tests/release/browser/screenshots.py
+	@$(BIN)/pytest tests/release/browser/screenshots.py tests/release/browser/portal/screenshots.py
 
 recording: $(READY) ## write docs/images/demo.svg from a run of the demo
 	@$(BIN)/python -m tests.system.local.recording

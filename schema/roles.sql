@@ -80,6 +80,7 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.topic            TO outbox_relay;
 GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.endpoint_chore   TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.tenant_allowance TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.portal_session   TO outbox_relay;
 
 GRANT EXECUTE ON FUNCTION
     outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint,

@@ -109,6 +109,25 @@ async def run(context: click.Context) -> None:
 
 
 @main.command()
+@click.option("--host", metavar="ADDRESS", help="Address to listen on.  [default: portal.host]")
+@click.option("--port", type=click.IntRange(1, 65_535), help="Port to listen on.  [default: portal.port]")
+@async_service
+async def portal(context: click.Context, *, host: str | None, port: int | None) -> None:
+    """Serve the customers' portal, and nothing else, until SIGTERM.
+
+    In a process of its own, a flood of requests cannot slow deliveries. It needs the sections endpoints and portal.
+
+    \b
+    Example: relay portal --host 0.0.0.0 --port 8081
+    """
+    from relay.runtime.portal import run as run_portal  # noqa: PLC0415 - as in `run`
+
+    settings = load_settings(context)
+    configure_logging(settings.log.level, settings.log.format)
+    await run_portal(settings, host=host, port=port)
+
+
+@main.command()
 @click.option("--check", "only_check", is_flag=True, help="Change nothing; exit with 1 if the schema differs.")
 @click.option("--sql", is_flag=True, help="Print the migrations for another tool to apply; needs no database.")
 @click.option("--after", default=0, metavar="N", help="With --sql: only migrations numbered above N.")

@@ -15,7 +15,7 @@ from relay.errors import ConfigError
 from relay.model import destination as model
 
 # A replica uses these sections only when it starts.
-NEED_RESTART = ("database", "endpoints", "replica", "tracing", "web")
+NEED_RESTART = ("database", "endpoints", "portal", "replica", "tracing", "web")
 
 
 @dataclass(frozen=True, slots=True)

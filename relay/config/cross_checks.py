@@ -36,6 +36,8 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
     if settings.endpoints.is_present:
         yield from _endpoints(settings.endpoints)
         yield from _deadline(settings.endpoints.deadline_s, ("endpoints", "deadline_s"), replica)
+    if settings.portal.is_present:
+        yield from _portal(settings)
     if replica.drain_s + STOP_MARGIN_S > replica.termination_grace_s:
         text = f"{replica.drain_s:g} s + {STOP_MARGIN_S} s must be at most {{other}}, {replica.termination_grace_s:g} s"
         yield KeyProblem(("replica", "drain_s"), text, ("replica", "termination_grace_s"))
@@ -74,6 +76,16 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
         for key in ("header", "timestamp_header", "id_header", "topic_header")
         if (name := getattr(signature, key)) is not None
     )
+
+
+def _portal(settings: "Settings") -> Iterator[KeyProblem]:
+    if settings.portal.url is None:
+        yield KeyProblem(("portal", "url"), "is required: the address of the portal as browsers see it")
+    if not settings.endpoints.is_present:
+        yield KeyProblem(("portal",), "needs the section endpoints, which is absent")
+    if settings.portal.port and settings.portal.port == settings.web.port:
+        text = "is the same as {other}; the portal faces the internet, so it needs a port of its own"
+        yield KeyProblem(("portal", "port"), text, ("web", "port"))
 
 
 def _webhooks(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:

@@ -9,6 +9,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, Settings
 from relay.config.destinations import Defaults, DestinationSettings
 from relay.config.endpoints import EndpointsSection
 from relay.config.errors import KeyProblem, Origin
+from relay.config.portal import PortalSection, resolve_portal
 from relay.config.resolve import resolve_destination, resolve_endpoints, resolve_tokens
 from relay.config.sections import (
     DatabaseSection,
@@ -22,6 +23,7 @@ from relay.config.sections import (
 from relay.config.value_types import Name
 from relay.model import destination as model
 from relay.model.endpoint import PREFIX, EndpointPolicy
+from relay.model.portal import PortalPolicy
 
 
 class Settings(BaseSettings):
@@ -46,6 +48,7 @@ class Settings(BaseSettings):
     defaults: Defaults = Defaults()
     destinations: dict[Name, DestinationSettings] = Field(default={})
     endpoints: EndpointsSection = EndpointsSection()
+    portal: PortalSection = PortalSection()
     _origin: Origin = PrivateAttr(default_factory=Origin)
     _broken: tuple[KeyProblem, ...] = PrivateAttr(default=())
     _files: frozenset[str] | None = PrivateAttr(default=None)
@@ -149,6 +152,14 @@ class Settings(BaseSettings):
         """
         problems: list[KeyProblem] = []
         policy = resolve_endpoints(self.endpoints, problems) if self.endpoints.is_present else None
+        if problems:
+            raise self._origin.error(problems)
+        return policy
+
+    def resolved_portal(self) -> PortalPolicy | None:
+        """Return the section `portal` with its logo read; None if it is absent. Raises ConfigError."""
+        problems: list[KeyProblem] = []
+        policy = resolve_portal(self.portal, problems)
         if problems:
             raise self._origin.error(problems)
         return policy

@@ -55,6 +55,7 @@ async def check(path: Path | None, *, compare_schema: bool = False) -> AsyncIter
         destinations = settings.resolved_destinations()
         settings.resolved_tokens()
         settings.resolved_endpoints()
+        settings.resolved_portal()
         Sender().read(destinations)
         yield Finding(
             "configuration", "ok", f"{counted(len(destinations), 'destination')}; {_timeouts(settings, destinations)}"

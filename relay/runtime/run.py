@@ -7,20 +7,19 @@ import logging
 import random
 import secrets
 import signal
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from collections.abc import Set as AbstractSet
-from typing import TYPE_CHECKING, NoReturn, TypeVar
+from typing import TYPE_CHECKING, NoReturn
 
 from relay import __version__
 from relay.config import Settings
 from relay.config.changes import Configuration
-from relay.database.connection.faults import ERRORS, UNAVAILABLE, explained, raise_if_cancelled
+from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import compare
 from relay.database.schema.problems import refuse_problems
 from relay.database.store.clock import Clock
-from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
+from relay.errors import RelayError, SchemaError
 from relay.http.endpoint_sender import EndpointSender
 from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
@@ -31,6 +30,7 @@ from relay.rules.connection_budget import LEAST
 from relay.runtime.loop import Loop
 from relay.runtime.reload import Reloader
 from relay.runtime.replica import Replica
+from relay.runtime.startup import STARTUP_S, open_pool, retried
 from relay.runtime.watchdog import Watchdog
 from relay.telemetry import event, otlp, prometheus
 from relay.telemetry.series import Series
@@ -38,10 +38,6 @@ from relay.telemetry.series import Series
 if TYPE_CHECKING:
     from starlette.routing import BaseRoute  # comes with the server
 
-T = TypeVar("T")
-
-_STARTUP_S = 30.0
-_LONGEST_PAUSE_S = 2.0
 # PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
 _NAME_BYTES = 50
 
@@ -63,7 +59,7 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
     locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
     name = f"relay {locked_by[-_NAME_BYTES:]}"
-    database = _database(settings, name, on_event_lost=lambda why: _report_lost_event(replica, why))
+    database = open_pool(settings, name, on_event_lost=lambda why: _report_lost_event(replica, why))
     budget = obtain_budget(settings.replica.connection_budget, pool_size=settings.database.pool_size)
     # Endpoints have half of the budget, and can take nothing of the other half.
     endpoint_sender = EndpointSender(max(LEAST, budget.size // 2)) if settings.endpoints.is_present else None
@@ -83,16 +79,16 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     series = Series(replica.sources(), settings.web.metrics_destinations)
     metrics = otlp.metrics(series, locked_by)
     async with _served(replica, series, settings, locked_by) if settings.web.port else contextlib.nullcontext():
-        comparison = await _retried(lambda: compare(settings.database.current_dsn()))
+        comparison = await retried(lambda: compare(settings.database.current_dsn()))
         if not comparison.usable:
             raise SchemaError(comparison.sentence)
-        async with database, sender, endpoint_sender or contextlib.nullcontext():
-            await database.wait(_STARTUP_S)
-            await _retried(lambda: refuse_problems(comparison, database))
-            await _retried(lambda: _read_clock(replica.clock, database))
+        async with database, sender, endpoint_sender or contextlib.nullcontext(), _portal(settings):
+            await database.wait(STARTUP_S)
+            await retried(lambda: refuse_problems(comparison, database))
+            await retried(lambda: _read_clock(replica.clock, database))
             for skipped_name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=skipped_name, why=why)
-            await _retried(lambda: _check_registry(database, settings, destinations, skipped.keys()))
+            await retried(lambda: _check_registry(database, settings, destinations, skipped.keys()))
             for why in budget.warnings(settings.replica.connection_budget, destinations):
                 event(logging.WARNING, "connection_budget_low", why=why)
             watchdog.forward_to(lambda number: _stop(replica, number))
@@ -115,24 +111,6 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     event(logging.INFO, "replica_stopped", replica=locked_by)
 
 
-async def _retried(call: Callable[[], Awaitable[T]]) -> T:
-    """Repeats `call` while the database is unreachable; after 30 s raises the last error."""
-    give_up_s = time.monotonic() + _STARTUP_S
-    pause_s = 0.0
-    while True:
-        try:
-            return await call()
-        except (DatabaseUnavailableError, *UNAVAILABLE) as error:
-            raise_if_cancelled()
-            left_s = give_up_s - time.monotonic()
-            if left_s <= 0:
-                raise
-            if not pause_s:
-                event(logging.WARNING, "database_awaited", why=str(error), for_s=_STARTUP_S)
-            pause_s = min(_LONGEST_PAUSE_S, 2 * pause_s or 0.1)
-            await asyncio.sleep(min(left_s, pause_s * random.uniform(0.5, 1.5)))
-
-
 async def _read_clock(clock: Clock, database: Database) -> None:
     async with database.transaction() as transaction:
         await clock.compare(transaction)
@@ -141,22 +119,6 @@ async def _read_clock(clock: Clock, database: Database) -> None:
 def _report_lost_event(replica: Replica, why: str) -> None:
     replica.sources().tally.events_lost += 1
     event(logging.ERROR, "event_lost", why=why)
-
-
-def _database(
-    settings: Settings, name: str, *, on_event_lost: Callable[[str], None], pool_size: int | None = None
-) -> Database:
-    database = settings.database
-    return Database(
-        database.current_dsn,
-        name=name,
-        pool_size=pool_size or database.pool_size,
-        prepared_statements=database.prepared_statements,
-        connect_timeout_s=database.connect_timeout_s,
-        connection_max_age_s=database.connection_max_age_s,
-        statement_timeout_s=database.statement_timeout_s,
-        on_event_lost=on_event_lost,
-    )
 
 
 @contextlib.asynccontextmanager
@@ -191,7 +153,7 @@ async def _dashboard(replica: Replica, settings: Settings, locked_by: str) -> As
     sources = replica.sources()
     local = LocalState(sources.tally, sources.slots)
     async with (
-        _database(settings, "relay web", on_event_lost=on_event_lost, pool_size=2) as database,
+        open_pool(settings, "relay web", on_event_lost=on_event_lost, pool_size=2) as database,
         local.recording(),
     ):
         service = AdminService(
@@ -201,8 +163,17 @@ async def _dashboard(replica: Replica, settings: Settings, locked_by: str) -> As
             local=local,
             viewer_payloads=web.viewer_payloads,
             endpoints=settings.resolved_endpoints(),
+            portal=settings.resolved_portal(),
         )
         yield routes(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)
+
+
+def _portal(settings: Settings) -> contextlib.AbstractAsyncContextManager[None]:
+    if not settings.portal.port:
+        return contextlib.nullcontext()
+    from relay.runtime.portal import served  # noqa: PLC0415
+
+    return served(settings, host=settings.portal.host, port=settings.portal.port)
 
 
 def reload_on_change(replica: Replica, sender: Sender, database: Database, configuration: Configuration) -> None:

@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -173,8 +173,8 @@ class Installation:
         await two.event("replica_started")
         return one, two
 
-    async def spawn(self, name: str = "one") -> Replica:
-        """Starts a replica without waiting for it."""
+    async def spawn(self, name: str = "one", arguments: Sequence[str] = ("run",)) -> Replica:
+        """Starts a replica, or another command that logs like one, without waiting for it."""
         # The sandbox, which ends leftover processes, logs to a path. With a named pipe the test can wait for events.
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
@@ -183,9 +183,9 @@ class Installation:
         if self._forks():
             with log.open("ab") as output:
                 both = output.fileno()
-                process = Forked(["run"], environment, self._sandbox.path, stdout=both, stderr=both)
+                process = Forked(arguments, environment, self._sandbox.path, stdout=both, stderr=both)
         else:
-            process = self._sandbox.start((self._python, "-m", "relay", "run"), log=log, env=environment)
+            process = self._sandbox.start((self._python, "-m", "relay", *arguments), log=log, env=environment)
         stream = await read_pipe(end)
         replica = Replica(process)
         self._readers.append(asyncio.create_task(replica.read(stream)))

@@ -1,4 +1,4 @@
-"""Erases a tenant: its endpoints, and its jobs as far as nobody else waits for them.
+"""Erases a tenant: its endpoints, its sessions in the portal, and its jobs as far as nobody else waits for them.
 
 | job of the tenant                                   | what happens                              |
 |-----------------------------------------------------|-------------------------------------------|
@@ -62,6 +62,7 @@ async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool
     else:
         async with scope.transaction() as transaction:
             endpoints = len(await transaction.fetch("tenant_endpoints_delete", scope.parameters))
+            await transaction.fetch("portal_revoke", {"tenant": scope.tenant})
             await scope.record(transaction, "tenant erase", None, endpoints=endpoints, after=scan["after"])
     [jobs] = await scope.database.transact(("tenant_scan", scan))
     own = [job for job in jobs if _is_own(job)]

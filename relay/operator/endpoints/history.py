@@ -11,6 +11,7 @@ from relay.database.row import Row
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.operator.endpoints.scope import Scope, check_text
 from relay.operator.jobs import readable
+from relay.rules.times import LATEST
 
 EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]
 STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
@@ -18,6 +19,7 @@ STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
 WIDTH = 5_000
 MOST = 200
 _RESPONSE_BYTES = 4_096
+_DISORDER = timedelta(minutes=1)
 _LAST = 2**63 - 1
 
 
@@ -102,16 +104,21 @@ async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: 
     if not 1 <= most <= MOST:
         raise InvalidFieldError("limit", f"expected 1 to {MOST}")
     filters |= {"since": await as_time(scope, wanted.since), "until": await as_time(scope, wanted.until)}
-    scan = {"tenant": scope.tenant, "before": position(cursor, _LAST), "width": WIDTH, "most": most + 1}
+    before = position(cursor, _LAST) if cursor is not None else await _id_after(scope, filters["until"])
+    scan = {"tenant": scope.tenant, "before": before, "width": WIDTH, "most": most + 1}
     [[(ids, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**filters, **scan}))
     following = ids[most - 1] if len(ids) > most else last_scanned
-    jobs = [row.into(EndpointJob) for row in await _rows(scope, ids[:most])]
-    return EndpointJobPage(jobs, following and str(following))
+    return EndpointJobPage(await find_jobs(scope, ids[:most]), following and str(following))
 
 
 async def find_job(scope: Scope, job_id: int) -> EndpointJob:
     """Returns one job. Raises NotFoundError."""
     return (await _row(scope, job_id)).into(EndpointJob)
+
+
+async def find_jobs(scope: Scope, ids: list[int]) -> list[EndpointJob]:
+    """Returns those of these jobs that the tenant has, newest first."""
+    return [row.into(EndpointJob) for row in await _rows(scope, ids)]
 
 
 async def show_job(scope: Scope, job_id: int) -> EndpointJobDetails:
@@ -141,6 +148,14 @@ def position(cursor: str | None, start: int) -> int:
     if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= _LAST):
         raise InvalidFieldError("cursor", "expected the cursor of the previous response")
     return int(cursor)
+
+
+async def _id_after(scope: Scope, until: datetime | None) -> int:
+    """Returns where the walk begins. Ids are nearly in the order of the inserts, so that is a minute after `until`."""
+    if until is None or until > LATEST - _DISORDER:
+        return _LAST
+    [[(job_id,)]] = await scope.database.transact(("id_at", {"at": until + _DISORDER}))
+    return int(job_id)
 
 
 async def _row(scope: Scope, job_id: int) -> Row:

@@ -27,6 +27,13 @@ def check_text(**fields: str | None) -> None:
             raise InvalidFieldError(field, "expected UTF-8 text without NUL")
 
 
+def check_tenant(tenant: str) -> None:
+    """Raises InvalidFieldError for a text that cannot be a tenant."""
+    check_text(tenant=tenant)
+    if not 1 <= len(tenant.encode()) <= LONGEST_TENANT:
+        raise InvalidFieldError("tenant", f"expected 1 to {LONGEST_TENANT} bytes")
+
+
 def is_name(text: str) -> bool:
     """Whether an endpoint can have this name."""
     return _NAME.fullmatch(text) is not None
@@ -48,9 +55,8 @@ class Scope:
     why: str | None = None
 
     def __post_init__(self) -> None:
-        check_text(tenant=self.tenant, why=self.why)
-        if not 1 <= len(self.tenant.encode()) <= LONGEST_TENANT:
-            raise InvalidFieldError("tenant", f"expected 1 to {LONGEST_TENANT} bytes")
+        check_tenant(self.tenant)
+        check_text(why=self.why)
 
     @cached_property
     def keyring(self) -> Keyring:

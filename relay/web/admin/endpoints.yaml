@@ -202,6 +202,28 @@ paths:
       parameters: *job
       takes: {properties: *audit}
       returns: EndpointJob
+  /v1/tenants/{tenant}/portal/link:
+    post:
+      operationId: linkToPortal
+      summary: A link that opens the portal for a tenant
+      description: It works once, for `portal.link_s`. Redirect the customer's browser to it, or show it in an iframe.
+      tags: *tenants
+      parameters: [*tenant]
+      takes:
+        properties:
+          read_only: {type: boolean, default: false, description: The session changes nothing and sees no secret.}
+          by: {type: string, maxLength: 80, description: 'Who uses the session, for the audit log.'}
+          label: {type: string, maxLength: 80, description: "The tenant's name, which every page shows."}
+          return_url: {type: string, description: Replaces `portal.return_url` for this session.}
+      returns: PortalLink
+  /v1/tenants/{tenant}/portal/revoke:
+    post:
+      operationId: revokePortal
+      summary: End all links and sessions of a tenant in the portal
+      tags: *tenants
+      parameters: [*tenant]
+      takes: {properties: *audit}
+      returns: PortalRevocation
   /v1/tenants/{tenant}/erase:
     post:
       operationId: eraseTenant

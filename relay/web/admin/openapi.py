@@ -21,6 +21,7 @@ from relay.operator.endpoints.trial import Trial
 from relay.operator.jobs import Cancelled
 from relay.operator.listing import JobPage
 from relay.operator.ping import Pinged, PingRequest
+from relay.operator.portal import PortalLink, PortalRevocation
 from relay.operator.replays import Plan, Replay
 from relay.operator.route import Routed
 from relay.operator.status import Forecast
@@ -43,6 +44,8 @@ _TYPES = (
     PingRequest,
     Plan,
     Replay,
+    PortalLink,
+    PortalRevocation,
     Report,
     Routed,
     Step,

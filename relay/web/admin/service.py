@@ -9,6 +9,7 @@ from starlette.exceptions import HTTPException
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, Role
 from relay.model.endpoint import PREFIX, EndpointPolicy
+from relay.model.portal import PortalPolicy
 from relay.operator.audit import Operation, audit_log
 from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
@@ -87,7 +88,7 @@ class AdminService:
     """Reads and changes the outbox for the dashboard and the API.
 
     `destinations` are the configured ones by name. Without `viewer_payloads`, viewers see no payloads, headers
-    and responses. `endpoints` is None without that section of the configuration.
+    and responses. `endpoints` and `portal` are None without these sections of the configuration.
     """
 
     def __init__(
@@ -99,8 +100,9 @@ class AdminService:
         local: LocalState,
         viewer_payloads: bool = True,
         endpoints: EndpointPolicy | None = None,
+        portal: PortalPolicy | None = None,
     ) -> None:
-        self.tenants = Tenants(database, endpoints)
+        self.tenants = Tenants(database, endpoints, portal)
         self.has_endpoints = endpoints is not None
         self._endpoints_budget = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
         self._viewer_payloads = viewer_payloads

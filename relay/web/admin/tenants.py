@@ -1,24 +1,36 @@
 """Gives the API and the pages access to the tenants."""
 
+from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.endpoint import EndpointPolicy
+from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.oversight import tenant_of
 from relay.operator.endpoints.scope import Scope
+from relay.operator.portal import PortalSessions
 
 
 class Tenants:
     """Without a `policy` the replica has no section `endpoints`, and everything raises RelayError."""
 
-    def __init__(self, database: Database, policy: EndpointPolicy | None) -> None:
+    def __init__(self, database: Database, policy: EndpointPolicy | None, portal: PortalPolicy | None) -> None:
         self._database = database
         self._policy = policy
+        self._portal = portal
 
     @property
     def database(self) -> Database:
         """The database, for what concerns all tenants."""
         self._required_policy()
         return self._database
+
+    @property
+    def portal(self) -> PortalSessions:
+        """The links and sessions of the portal, which any process may serve."""
+        keys = PortalKeys(self._required_policy().keys)
+        if self._portal is None:
+            raise RelayError("the configuration of this replica has no section portal")
+        return PortalSessions(self._database, self._portal, keys)
 
     def scope(self, tenant: str, actor: str = "", why: str | None = None) -> Scope:
         """Returns one tenant. Only a change needs an `actor`."""

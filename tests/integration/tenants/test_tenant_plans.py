@@ -25,6 +25,8 @@ CASES: dict[str, Parameters] = {
     "tenant_jobs_delete": IDS,
     "tenant_jobs_forget": IDS,
     "tenant_scan": {**SCAN, "after": 5_000},
+    "endpoint_holders": {**SCAN, "name": NAME},
+    "lane_front": {"name": NAME, "entity_key": "order-7", "most": 10},
     "endpoint_dead": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
 }
 # The table has more than 500 pages.

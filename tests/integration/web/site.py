@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import httpx
 
+from relay.config.portal import PortalSection, resolve_portal
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination, RetryPolicy, Role
 from relay.model.endpoint import EndpointPolicy
@@ -69,6 +70,7 @@ async def site(
             local=LocalState(found.tally, list),
             viewer_payloads=viewer_payloads,
             endpoints=endpoints,
+            portal=resolve_portal(PortalSection(url="https://app.example/webhooks"), []),
         )
         tokens: dict[Role, str] = {**TOKENS, "endpoints": ENDPOINTS_TOKEN}
         async with serve(routes(service, tokens, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:

@@ -23,6 +23,7 @@ http {{
     fastcgi_temp_path fastcgi;
     uwsgi_temp_path uwsgi;
     scgi_temp_path scgi;
+    {http}
     server {{
         listen 127.0.0.1:{port};
         location /relay/ {{ {location} }}
@@ -33,10 +34,10 @@ _HOST = "proxy_set_header Host $http_host;"
 
 
 @contextlib.asynccontextmanager
-async def nginx(folder, location):
-    """Runs nginx with these directives for /relay/, and yields its origin."""
+async def nginx(folder, location, http=""):
+    """Runs nginx with these directives for /relay/ and for its block `http`, and yields its origin."""
     port = free_port()
-    (folder / "nginx.conf").write_text(_NGINX.format(port=port, location=location))
+    (folder / "nginx.conf").write_text(_NGINX.format(port=port, location=location, http=http))
     process = await asyncio.create_subprocess_exec(
         shutil.which("nginx") or "/usr/sbin/nginx", "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"
     )

@@ -1,6 +1,6 @@
 """The relay's own settings as JSON Schema, for the chart's `config` and `destinations`.
 
-The chart sets what is left out: the address of the web server, the grace period, and the destinations' place.
+The chart sets what is left out: the addresses of the web servers, the grace period, and the destinations' place.
 """
 
 import json
@@ -45,7 +45,11 @@ _KEPT = {
     *("type", "const", "enum", "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"),
     *("minLength", "maxLength", "pattern", "description", "uniqueItems"),
 }
-_ELSEWHERE = {("web", "host"), ("web", "port"), ("replica", "termination_grace_s"), ("destinations",)}
+_ELSEWHERE = {
+    *((section, key) for section in ("web", "portal") for key in ("host", "port")),
+    ("replica", "termination_grace_s"),
+    ("destinations",),
+}
 
 
 def definitions() -> Schema:

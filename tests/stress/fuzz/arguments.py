@@ -18,7 +18,7 @@ from tests.stress.fuzz.case import SECRET, Check, came_to, texts
 from tests.support.postgres import Postgres
 
 # They do not end by themselves.
-_ENDLESS = {"run", "demo", "listen", "tail"}
+_ENDLESS = {"run", "portal", "demo", "listen", "tail"}
 
 
 def _verbs(group: click.Group, before: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], click.Command]]:

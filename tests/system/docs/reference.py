@@ -29,8 +29,8 @@ those that Kubernetes sets for a Service.
 
 A running replica reloads the file when it changes, or when the content of a file that it names changes. It applies all
 changes or, if there is an error, none. Even then it keeps reading the secrets of the configuration in use, since other
-programs may renew them. Changes of `database`, `replica`, `tracing` and `web`, and of environment variables, take
-effect at the next start.
+programs may renew them. Changes of `database`, `endpoints`, `portal`, `replica`, `tracing` and `web`, and of
+environment variables, take effect at the next start.
 
 A key of the type seconds takes a number, or a duration with the units `ms`, `s`, `m`, `h`, `d` and `w`, such as `30s`,
 `1.5h`, `1h30m` or `5 minutes`. So do its variable and its value in the chart.

@@ -22,6 +22,7 @@ WITH needed AS (
                    ('endpoint_chore', 'SELECT INSERT UPDATE DELETE'),
                    ('topic', 'SELECT INSERT UPDATE DELETE'),
                    ('tenant_allowance', 'SELECT INSERT UPDATE DELETE'),
+                   ('portal_session', 'SELECT INSERT UPDATE DELETE'),
                    ('traffic', 'SELECT INSERT UPDATE DELETE')) AS t (name, privileges)
      UNION ALL
     SELECT 'SELECT on sequences outbox.job_id_seq and outbox.operation_id_seq',

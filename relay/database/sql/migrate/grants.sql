@@ -40,6 +40,7 @@ BEGIN
     GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.endpoint_chore   TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.tenant_allowance TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.portal_session   TO outbox_relay;
 
     GRANT EXECUTE ON FUNCTION
         outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint,
@@ -55,7 +56,7 @@ BEGIN
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
                     outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
                     outbox.backfill_job, outbox.routing_failure, outbox.expiry, outbox.endpoint_setting, outbox.topic,
-                    outbox.endpoint_chore, outbox.tenant_allowance
+                    outbox.endpoint_chore, outbox.tenant_allowance, outbox.portal_session
        TO outbox_reader;
 END
 $$

@@ -56,6 +56,8 @@ class Handlers:
             "showEndpointJob": self._job,
             "resendJob": partial(self._on_job, resending.resend),
             "skipJob": partial(self._on_job, resending.skip),
+            "linkToPortal": self._link,
+            "revokePortal": self._revoke,
             "eraseTenant": self._erase,
             "findEndpoints": self._find,
             "disableEndpoint": partial(self._as_operator, oversight.disable),
@@ -123,6 +125,18 @@ class Handlers:
             return shown
         attempts = [replace(each, response="") for each in shown.attempts]
         return replace(shown, payload=None, payload_base64=None, attempts=attempts)
+
+    async def _link(self, call: Call) -> object:
+        return await self._service.tenants.portal.link(
+            call.segment("tenant"),
+            read_only=call.given.get("read_only", False),
+            by=call.given.get("by") or None,
+            label=call.given.get("label") or None,
+            return_url=call.given.get("return_url"),
+        )
+
+    async def _revoke(self, call: Call) -> object:
+        return await self._service.tenants.portal.revoke(call.segment("tenant"), actor=call.actor, why=call.why)
 
     async def _erase(self, call: Call) -> object:
         cursor, dry_run = call.given.get("cursor"), call.given.get("dry_run", False)

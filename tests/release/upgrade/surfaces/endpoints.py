@@ -48,6 +48,7 @@ REQUESTS = (
     f'POST {_ENDPOINT}/resend {{"since": "1h"}}',
     "GET /v1/tenants/acme/jobs",
     f"DELETE {_ENDPOINT}",
+    *(f"POST /v1/tenants/acme/portal/{verb}" for verb in ("link", "revoke")),
     "POST /v1/tenants/acme/erase",
 )
 _PLACE = re.compile(r"<\w+>")

@@ -1,0 +1,120 @@
+"""The keys of the section `portal`; see `relay.config.sections`."""
+
+import re
+from pathlib import Path
+from typing import Annotated
+
+from pydantic import AfterValidator, Field
+
+from relay.config.errors import KeyProblem
+from relay.config.sections import Section
+from relay.config.url import host, is_loopback, normalized, webhook
+from relay.config.value_types import File, Number, Seconds, matching
+from relay.model.portal import Logo, PortalPolicy
+
+_MEDIA_TYPES = {
+    ".svg": "image/svg+xml",
+    ".png": "image/png",
+    ".jpg": "image/jpeg",
+    ".jpeg": "image/jpeg",
+    ".webp": "image/webp",
+}
+_LARGEST_LOGO = 262_144
+_LONGEST_URL = 2_048
+_RETURN_URL = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?([/?#][!-~]*)?")
+
+
+def _public_url(text: str) -> str:
+    expected = "expected a URL such as https://app.example/webhooks, whose path has only A-Z a-z 0-9 . _ ~ - /"
+    try:
+        url = normalized(webhook(text)).removesuffix("/")
+    except ValueError:
+        raise ValueError(expected) from None
+    if not re.fullmatch(r"https?://[^/?]+(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)*", url):
+        raise ValueError(expected)
+    if url.startswith("http:") and not is_loopback(host(url)):
+        raise ValueError("plain http would expose sessions and signing secrets; use https")
+    return url
+
+
+def checked_return_url(text: str) -> str:
+    """Return a URL to which a browser may be sent; raises ValueError."""
+    if len(text) > _LONGEST_URL or not _RETURN_URL.fullmatch(text):
+        raise ValueError(f"expected https://HOST/PATH in ASCII, with at most {_LONGEST_URL} characters")
+    return text
+
+
+_Ancestor = Annotated[
+    str,
+    matching(
+        r"https?://(\*\.)?[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*(:([0-9]{1,5}|\*))?",
+        "an origin such as https://app.example or https://*.app.example, without a path",
+    ),
+]
+
+
+class PortalSection(Section):
+    """The pages on which customers look after their endpoints (docs/produce/portal.md). It needs `endpoints`."""
+
+    url: Annotated[str, AfterValidator(_public_url)] | None = None
+    """Address of the portal as browsers see it, such as `https://app.example/webhooks`; required. A reverse proxy may
+    pass the path on or remove it."""
+    host: str = Field(default="127.0.0.1", min_length=1, max_length=255)
+    """Address to listen on."""
+    port: Annotated[int, Field(ge=0, le=65_535), Number] = 0
+    """Port to listen on, which serves nothing else. With 0, a replica does not serve the portal; `relay portal --port`
+    does."""
+    name: str = Field(default="Webhooks", min_length=1, max_length=80)
+    """Name of your product, at the top of each page."""
+    logo_file: File | None = None
+    """Image beside the name: SVG, PNG, JPEG or WebP, of at most 256 KiB."""
+    accent: Annotated[str, matching(r"#[0-9A-Fa-f]{6}", 'a colour in quotes, such as "#0f766e"')] | None = None
+    """Colour of links and buttons, such as `"#0f766e"`. It is darkened or lightened as far as legible text requires."""
+    frame_ancestors: tuple[_Ancestor, ...] = ()
+    """Origins that may show the portal in an iframe, such as `https://app.example`."""
+    return_url: Annotated[str, AfterValidator(checked_return_url)] | None = None
+    """Page of your application to which an expired session leads, unless its link names another."""
+    link_s: Annotated[Seconds, Field(le=86_400)] = 300.0
+    """How long an unused link is valid."""
+    session_s: Annotated[Seconds, Field(le=7 * 86_400)] = 3_600.0
+    """How long a session lasts after its link was used."""
+    requests_per_minute: Annotated[int, Field(ge=1, le=1_000_000), Number] = 300
+    """Maximum number of requests of one tenant to each process that serves the portal."""
+
+    @property
+    def is_present(self) -> bool:
+        """Whether the configuration has any key of this section."""
+        return bool(self.model_fields_set)
+
+
+def resolve_portal(section: PortalSection, problems: list[KeyProblem]) -> PortalPolicy | None:
+    """Return the section with its logo read; None if it is absent. Adds to `problems` if the logo cannot be used."""
+    if section.url is None:
+        return None
+    logo = None
+    try:
+        logo = _logo(Path(section.logo_file)) if section.logo_file else None
+    except (OSError, ValueError) as error:
+        why = getattr(error, "strerror", None) or error
+        problems.append(KeyProblem(("portal", "logo_file"), f"{section.logo_file}: {why}"))
+    return PortalPolicy(
+        url=section.url,
+        name=section.name,
+        logo=logo,
+        accent=section.accent,
+        frame_ancestors=section.frame_ancestors,
+        return_url=section.return_url,
+        link_s=section.link_s,
+        session_s=section.session_s,
+        requests_per_minute=section.requests_per_minute,
+    )
+
+
+def _logo(file: Path) -> Logo:
+    if file.suffix.lower() not in _MEDIA_TYPES:
+        raise ValueError(f"expected a name that ends in one of {', '.join(_MEDIA_TYPES)}")
+    with file.open("rb") as opened:
+        content = opened.read(_LARGEST_LOGO + 1)
+    if len(content) > _LARGEST_LOGO:
+        raise ValueError("is larger than 256 KiB; use a smaller image")
+    return Logo(content, _MEDIA_TYPES[file.suffix.lower()])

@@ -1,0 +1,68 @@
+"""Makes the portal's tokens, and hides job ids in its URLs, with keys that are derived from `endpoints.keys`."""
+
+import base64
+import hmac
+import secrets
+from collections.abc import Sequence
+
+_RANDOM_BYTES = 24
+_TAG_BYTES = 12
+_NONCE_BYTES = 24
+
+
+class PortalKeys:
+    """The first of `keys` writes, and all read. A `Keyring` has checked that the library is installed."""
+
+    def __init__(self, keys: Sequence[bytes]) -> None:
+        from nacl.exceptions import CryptoError  # noqa: PLC0415 - an extra
+        from nacl.secret import Aead  # noqa: PLC0415 - an extra
+
+        self._forged = CryptoError
+        self._signers = [_mac(key, b"outbox-relay portal token") for key in keys]
+        self._ciphers = [Aead(_mac(key, b"outbox-relay portal reference")) for key in keys]
+        self._nonces = _mac(keys[0], b"outbox-relay portal nonce")
+
+    def token(self) -> str:
+        """Return a random token with a tag, by which an invented one is refused without asking the database."""
+        random = secrets.token_bytes(_RANDOM_BYTES)
+        return _text(random + _mac(self._signers[0], random)[:_TAG_BYTES])
+
+    def issued(self, token: str) -> bool:
+        """Whether `token` was returned by `token`. Only the database knows whether it is still valid."""
+        data = _bytes(token)
+        random, tag = data[:_RANDOM_BYTES], data[_RANDOM_BYTES:]
+        return any(hmac.compare_digest(_mac(key, random)[:_TAG_BYTES], tag) for key in self._signers)
+
+    def hide(self, tenant: str, text: str) -> str:
+        """Return `text` encrypted for a URL of this tenant. A job's id would reveal the volume of all tenants.
+
+        The nonce is derived from the content, so an event always has the same URL.
+        """
+        nonce = _mac(self._nonces, f"{tenant}\0{text}".encode())[:_NONCE_BYTES]
+        return _text(bytes(self._ciphers[0].encrypt(text.encode(), tenant.encode(), nonce)))
+
+    def reveal(self, tenant: str, hidden: str) -> str | None:
+        """Return the text that `hide` was given for this tenant; None for anything else."""
+        for cipher in self._ciphers:
+            try:
+                return cipher.decrypt(_bytes(hidden), tenant.encode()).decode()
+            except (self._forged, ValueError):  # the latter for a text that is shorter than a tag
+                continue
+        return None
+
+
+def _mac(key: bytes, content: bytes) -> bytes:
+    return hmac.digest(key, content, "sha256")
+
+
+def _text(data: bytes) -> str:
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+
+def _bytes(text: str) -> bytes:
+    """Return what `_text` was given. The decoder alone would accept many spellings of one token."""
+    try:
+        data = base64.urlsafe_b64decode(text + "==")
+    except ValueError:
+        return b""
+    return data if _text(data) == text else b""

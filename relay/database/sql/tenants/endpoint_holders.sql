@@ -1,0 +1,25 @@
+-- Up to `most` failed jobs of an endpoint that hold their lanes: dead ones first, then those that wait for a retry.
+-- Among the retries of each priority, it scans the `width` that are due first.
+--
+-- locks   none.
+-- index   job_standing, job_due. BETWEEN keeps job_pkey out of the plan; see claim.sql.
+-- order   dead ones by id, then retries by priority and due time.
+SELECT h.id
+  FROM ((SELECT j.id, j.entity_key
+           FROM outbox.job j
+          WHERE j.status = 'dead' AND j.holds_lane AND j.destination BETWEEN %(name)s::text AND %(name)s::text
+          ORDER BY j.destination, j.id
+          LIMIT %(width)s)
+        UNION ALL
+        SELECT r.id, r.entity_key
+          FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+         CROSS JOIN LATERAL (
+               SELECT j.id, j.entity_key
+                 FROM outbox.job j
+                WHERE j.status = 'pending' AND j.destination = %(name)s::text
+                  AND j.priority = p.priority AND (j.attempts > 0) = true
+                ORDER BY j.run_at, j.id
+                LIMIT %(width)s
+               ) r) h
+ WHERE h.entity_key IS NOT NULL
+ LIMIT %(most)s

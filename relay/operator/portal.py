@@ -1,0 +1,133 @@
+"""The links to the portal, and the sessions that they open."""
+
+import hashlib
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import NamedTuple
+
+from relay.config.portal import checked_return_url
+from relay.config.portal_keys import PortalKeys
+from relay.database.connection.pool import Database
+from relay.database.store.rows import as_jsonb
+from relay.errors import InvalidFieldError
+from relay.model.portal import PortalPolicy
+from relay.operator.endpoints.scope import check_tenant, check_text
+
+#: How long a row outlasts its session, so that a page which was left open still leads to its link's `return_url`.
+REMEMBERED_S = 86_400.0
+_BATCH = 1_000
+_LONGEST_NAME = 80
+
+
+@dataclass(frozen=True, slots=True)
+class PortalLink:
+    """A link that works once, until `expires_at`."""
+
+    url: str = field(repr=False)
+    expires_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class PortalRevocation:
+    """How many valid links and sessions of a tenant were ended."""
+
+    revoked: int
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """What a browser may do. `name` is the session's part of URLs, and no secret. `now` is the database's time."""
+
+    name: str
+    tenant: str
+    read_only: bool
+    actor: str
+    label: str | None
+    return_url: str | None
+    expired: bool
+    now: datetime
+
+
+class Opening(NamedTuple):
+    """The result of using a link. `token` is that of the new session, or None if the link is used or has expired."""
+
+    name: str
+    token: str | None
+    return_url: str | None
+
+
+class PortalSessions:
+    """Stores the hashes of tokens, so every process with the same database and keys accepts a session."""
+
+    def __init__(self, database: Database, policy: PortalPolicy, keys: PortalKeys) -> None:
+        self._database = database
+        self._policy = policy
+        self._keys = keys
+
+    async def link(
+        self,
+        tenant: str,
+        *,
+        read_only: bool = False,
+        by: str | None = None,
+        label: str | None = None,
+        return_url: str | None = None,
+    ) -> PortalLink:
+        """Returns a new link for a tenant. `by` names its user in the audit log. Raises InvalidFieldError."""
+        check_tenant(tenant)
+        for name, text in (("by", by), ("label", label)):
+            if text is not None and not (0 < len(text) <= _LONGEST_NAME and text.isprintable()):
+                raise InvalidFieldError(name, f"expected 1 to {_LONGEST_NAME} printable characters")
+        try:
+            return_url = None if return_url is None else checked_return_url(return_url)
+        except ValueError as error:
+            raise InvalidFieldError("return_url", str(error)) from None
+        token = self._keys.token()
+        parameters = {
+            "link_hash": _hash(token),
+            "tenant": tenant,
+            "read_only": read_only,
+            "actor": f"{by} (portal)" if by else "portal",
+            "label": label,
+            "return_url": return_url,
+            "link_s": self._policy.link_s,
+        }
+        [[stored]] = await self._database.transact(("portal_link", parameters))
+        # Browsers send a fragment to no server, so the token is in no access log and in no Referer.
+        return PortalLink(f"{self._policy.url}/open#{token}", stored.expires_at)
+
+    async def open(self, link_token: str) -> Opening:
+        """Uses a link."""
+        link_hash, token = _hash(link_token), self._keys.token()
+        parameters = {"link_hash": link_hash, "session_hash": _hash(token), "session_s": self._policy.session_s}
+        [found] = await self._database.transact(("portal_open", parameters))
+        opened, return_url = found[0] if found else (False, None)
+        return Opening(_name(link_hash), token if opened else None, return_url)
+
+    async def find(self, token: str) -> Session | None:
+        """Returns the session of a token, which may have expired; None if it is revoked or forgotten."""
+        [found] = await self._database.transact(("portal_session", {"session_hash": _hash(token)}))
+        return next((row.into(Session, name=_name(row.link_hash)) for row in found), None)
+
+    async def revoke(self, tenant: str, *, actor: str, why: str | None = None) -> PortalRevocation:
+        """Ends all links and sessions of a tenant. Raises InvalidFieldError."""
+        check_tenant(tenant)
+        check_text(why=why)
+        detail = as_jsonb({"tenant": tenant} | ({"why": why} if why else {}))
+        operation = {"actor": actor, "verb": "portal revoke", "job_id": None, "destination": None, "detail": detail}
+        [found], _ = await self._database.transact(("portal_revoke", {"tenant": tenant}), ("operation", operation))
+        return PortalRevocation(found.revoked)
+
+    async def forget(self) -> None:
+        """Deletes the rows that are no longer needed, in small transactions."""
+        deleted = _BATCH
+        while deleted == _BATCH:
+            [[(deleted,)]] = await self._database.transact(("portal_forget", {"age_s": REMEMBERED_S, "limit": _BATCH}))
+
+
+def _hash(token: str) -> bytes:
+    return hashlib.sha256(token.encode()).digest()
+
+
+def _name(link_hash: bytes) -> str:
+    return link_hash[:8].hex()

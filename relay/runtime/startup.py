@@ -1,0 +1,54 @@
+"""How a process that runs for long connects to the database when it starts."""
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from relay.config import Settings
+from relay.database.connection.faults import UNAVAILABLE, raise_if_cancelled
+from relay.database.connection.pool import Database
+from relay.errors import DatabaseUnavailableError
+from relay.telemetry import event
+
+T = TypeVar("T")
+
+STARTUP_S = 30.0
+_LONGEST_PAUSE_S = 2.0
+
+
+async def retried(call: Callable[[], Awaitable[T]]) -> T:
+    """Repeats `call` while the database is unreachable; after 30 s raises the last error."""
+    give_up_s = time.monotonic() + STARTUP_S
+    pause_s = 0.0
+    while True:
+        try:
+            return await call()
+        except (DatabaseUnavailableError, *UNAVAILABLE) as error:
+            raise_if_cancelled()
+            left_s = give_up_s - time.monotonic()
+            if left_s <= 0:
+                raise
+            if not pause_s:
+                event(logging.WARNING, "database_awaited", why=str(error), for_s=STARTUP_S)
+            pause_s = min(_LONGEST_PAUSE_S, 2 * pause_s or 0.1)
+            await asyncio.sleep(min(left_s, pause_s * random.uniform(0.5, 1.5)))
+
+
+def open_pool(
+    settings: Settings, name: str, *, on_event_lost: Callable[[str], None], pool_size: int | None = None
+) -> Database:
+    """Returns a pool that connects when its context is entered."""
+    database = settings.database
+    return Database(
+        database.current_dsn,
+        name=name,
+        pool_size=pool_size or database.pool_size,
+        prepared_statements=database.prepared_statements,
+        connect_timeout_s=database.connect_timeout_s,
+        connection_max_age_s=database.connection_max_age_s,
+        statement_timeout_s=database.statement_timeout_s,
+        on_event_lost=on_event_lost,
+    )

@@ -1,0 +1,59 @@
+"""The form with which a customer adds or changes an endpoint."""
+
+import json
+import secrets
+from dataclasses import dataclass, field
+from typing import Self
+
+from relay.errors import InvalidFieldError
+from relay.operator.endpoints.changes import NO_FILTER, Fields
+from relay.operator.endpoints.viewing import Endpoint
+from relay.web.portal.visit import Visit
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointForm:
+    """The fields as they are typed. `key` lets a form that is sent twice add one endpoint."""
+
+    url: str = field(default="", repr=False)
+    description: str = ""
+    topics: tuple[str, ...] = ("*",)
+    filter: str = ""
+    on_dead: str = "skip"
+    headers: str = field(default="", repr=False)
+    remove_headers: bool = False
+    key: str = field(default_factory=lambda: secrets.token_hex(16))
+
+    @classmethod
+    def of(cls, endpoint: Endpoint) -> Self:
+        """Returns the form for an endpoint. The values of its headers are never shown."""
+        written = json.dumps(endpoint.filter, ensure_ascii=False) if endpoint.filter else ""
+        return cls(endpoint.url or "", endpoint.description, tuple(endpoint.topics), written, endpoint.on_dead)
+
+    @classmethod
+    def sent(cls, visit: Visit) -> Self:
+        """Returns what the browser has sent."""
+        topics = tuple(dict.fromkeys(visit.fields.getlist("topics")))
+        return cls(
+            url=visit.field("url"),
+            description=visit.field("description"),
+            topics=("*",) if "*" in topics else topics,
+            filter=visit.field("filter"),
+            on_dead=visit.field("on_dead") or "skip",
+            headers=visit.field("headers"),
+            remove_headers="remove_headers" in visit.fields,
+            key=visit.field("key")[:32] or secrets.token_hex(16),
+        )
+
+    def fields(self) -> Fields:
+        """Returns the change that the form asks for. Raises InvalidFieldError."""
+        if not self.topics:
+            raise InvalidFieldError("topics", "choose at least one")
+        return Fields(self.url, self.topics, self.description, self._headers(), self.filter or NO_FILTER, self.on_dead)
+
+    def _headers(self) -> dict[str, str] | None:
+        lines = [line.partition(":") for line in self.headers.splitlines() if line.strip()]
+        headers = {name.strip(): value.strip() for name, colon, value in lines if colon}
+        if len(headers) < len(lines):
+            raise InvalidFieldError("headers", "write each header once, on a line of its own, as Name: value")
+        return headers if headers or self.remove_headers else None

@@ -1,0 +1,62 @@
+"""The page behind a link, which turns the link into a session, and the files that every page needs.
+
+The link's token is in its fragment. Fetching the link therefore uses nothing up: a script has to send the token.
+"""
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Route
+
+from relay.model.portal import PortalPolicy
+from relay.operator.portal import REMEMBERED_S, PortalSessions
+from relay.web.portal import browser
+from relay.web.portal.guard import COOKIE, Guard
+from relay.web.portal.templating import Templating
+
+_PROBE = "portal_probe"
+_CACHED = {"Cache-Control": "max-age=300"}
+
+
+def routes(policy: PortalPolicy, sessions: PortalSessions, guard: Guard, templating: Templating) -> list[Route]:
+    """Returns the routes that need no session."""
+
+    async def show(request: Request) -> Response:
+        # A scanner or a preview that runs scripts opens the link directly. The application leads to it from a page.
+        from_page = request.headers.get("sec-fetch-site", "none") != "none"
+        page = templating.page(None, "open.html", at_once=from_page)
+        browser.set_cookie(page, policy, _PROBE, "1", path=f"{policy.base}/open", age_s=REMEMBERED_S)
+        return page
+
+    async def use(request: Request) -> Response:
+        token = (await browser.form(request, policy)).get("token", "")
+        # A browser that has dropped this cookie would drop the session's too. The link stays valid for a new window.
+        if _PROBE not in request.cookies:
+            return JSONResponse({"outcome": "blocked"})
+        if not guard.admits(token):
+            return JSONResponse({"outcome": "used"})
+        opening = await sessions.open(token)
+        path = f"{policy.base}/s/{opening.name}/"
+        if opening.token is None:
+            return JSONResponse({"outcome": "used", "home": path, "return_url": opening.return_url})
+        answer = JSONResponse({"outcome": "opened", "home": path})
+        browser.set_cookie(answer, policy, COOKIE, opening.token, path=path, age_s=policy.session_s + REMEMBERED_S)
+        return answer
+
+    async def root(request: Request) -> Response:
+        return guard.ended(request)
+
+    async def theme(_: Request) -> Response:
+        rule = f":root {{ --accent: {policy.accent}; }}\n" if policy.accent else ""
+        return Response(rule, media_type="text/css", headers=_CACHED)
+
+    async def logo(_: Request) -> Response:
+        if policy.logo is None:
+            raise HTTPException(404)
+        return Response(policy.logo.content, media_type=policy.logo.media_type, headers=_CACHED)
+
+    pages = {"/": root, "/open": show, "/theme.css": theme, "/logo": logo}
+    return [
+        *(Route(path, guard.explained(handler), methods=["GET"]) for path, handler in pages.items()),
+        Route("/open", guard.explained(use), methods=["POST"]),
+    ]

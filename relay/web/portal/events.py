@@ -1,0 +1,108 @@
+"""The pages on which a customer finds, resends and skips events. An event is a job of one of its endpoints."""
+
+from datetime import timedelta
+
+from starlette.exceptions import HTTPException
+from starlette.responses import Response
+
+from relay.errors import NotFoundError
+from relay.operator.endpoints import catalogue, history, resending, viewing, waiting
+from relay.web.portal.guard import Page
+from relay.web.portal.pages import Pages, refused_as, time_in
+from relay.web.portal.visit import Visit
+from relay.web.portal.wording import STATUSES
+
+_FILTERS = ("endpoint", "topic", "entity", "key", "since", "until", "status")
+_PER_PAGE = 25
+
+
+class EventPages(Pages):
+    """No page and no URL has a job's id; see `PortalKeys.hide`."""
+
+    def pages(self) -> list[Page]:
+        """Returns the routes."""
+        return [
+            Page("GET", "/events", self._list),
+            Page("GET", "/events/{event}", self._show),
+            Page("POST", "/events/{event}/resend", self._resend),
+            Page("GET", "/events/{event}/skip", self._confirm_skip, for_writers=True),
+            Page("POST", "/events/{event}/skip", self._skip),
+            Page("GET", "/endpoints/{endpoint}/resend", self._resend_form, for_writers=True),
+            Page("POST", "/endpoints/{endpoint}/resend", self._resend_failed),
+        ]
+
+    async def _list(self, visit: Visit) -> Response:
+        wanted = history.JobFilter(
+            endpoint=visit.field("endpoint") or None,
+            topic=visit.field("topic") or None,
+            entity_key=visit.field("entity") or None,
+            idempotency_key=visit.field("key") or None,
+            status=STATUSES.get(visit.field("status")),
+            since=time_in(visit, "since"),
+            until=time_in(visit, "until"),
+        )
+        found = await history.list_jobs(self.scope(visit), wanted, most=_PER_PAGE, cursor=self.cursor(visit))
+        return self.templating.page(
+            visit,
+            "events.html",
+            jobs=found.jobs,
+            after=found.cursor and self.keys.hide(visit.tenant, found.cursor),
+            query={name: visit.field(name) for name in _FILTERS},
+            endpoints={each.name: each for each in await self.endpoints(visit)},
+            topics=[each.name for each in await catalogue.topics(self.database)],
+        )
+
+    def _job_id(self, visit: Visit) -> int:
+        return int(self.revealed(visit, visit.named["event"]))
+
+    async def _show(self, visit: Visit) -> Response:
+        scope = self.scope(visit)
+        details = await history.show_job(scope, self._job_id(visit))
+        try:
+            endpoint = await viewing.show(scope, details.job.endpoint, with_url=not visit.session.read_only)
+        except NotFoundError:
+            endpoint = None
+        return self.templating.page(
+            visit,
+            "event.html",
+            details=details,
+            job=details.job,
+            endpoint=endpoint,
+            front=await waiting.front_of_lane(scope, details.job),
+        )
+
+    async def _resend(self, visit: Visit) -> Response:
+        with refused_as("This event is already on its way, or can no longer be sent. Open it again to see its state."):
+            await resending.resend(self.scope(visit), self._job_id(visit))
+        return visit.redirect(f"/events/{visit.named['event']}", done="resent")
+
+    async def _confirm_skip(self, visit: Visit) -> Response:
+        job = await history.find_job(self.scope(visit), self._job_id(visit))
+        return self.templating.page(visit, "skip.html", job=job)
+
+    async def _skip(self, visit: Visit) -> Response:
+        with refused_as(
+            "This event is being sent, or no longer holds back its entity. Open it again to see its state."
+        ):
+            await resending.skip(self.scope(visit), self._job_id(visit))
+        return visit.redirect(f"/events/{visit.named['event']}", done="skipped")
+
+    async def _resend_form(self, visit: Visit) -> Response:
+        since = f"{visit.session.now - timedelta(days=1):%Y-%m-%dT%H:%M}"
+        endpoint = await self.endpoint(visit)
+        return self.templating.page(visit, "resend.html", endpoint=endpoint, since=since, result=None, after=None)
+
+    async def _resend_failed(self, visit: Visit) -> Response:
+        name, since = visit.named["endpoint"], time_in(visit, "since")
+        if since is None:
+            raise HTTPException(400, "Enter the time since which events have failed.")
+        with refused_as("The events could not be resent just now. Try again."):
+            result = await resending.resend_dead(self.scope(visit), name, since=since, cursor=self.cursor(visit))
+        return self.templating.page(
+            visit,
+            "resend.html",
+            endpoint=await self.endpoint(visit),
+            since=visit.field("since"),
+            result=result,
+            after=result.cursor and self.keys.hide(visit.tenant, result.cursor),
+        )

@@ -1,0 +1,130 @@
+"""Stands before every page: finds the session, limits rates, checks forms, and turns errors into pages.
+
+Each session has a path of its own, /s/NAME, and a cookie for that path. So two tenants can be open in one browser, and
+a form never acts for another tenant than the one whose page showed it.
+"""
+
+import hmac
+import logging
+import math
+import time
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from starlette.datastructures import QueryParams
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from relay.config.portal_keys import PortalKeys
+from relay.database.connection.faults import ERRORS
+from relay.errors import AllowanceError, NotFoundError, RelayError
+from relay.model.portal import PortalPolicy
+from relay.operator.portal import PortalSessions
+from relay.rules.times import duration
+from relay.telemetry import event
+from relay.web.portal import browser
+from relay.web.portal.rates import Rates
+from relay.web.portal.templating import Templating
+from relay.web.portal.visit import FORM_TOKEN, Visit
+
+COOKIE = "portal_session"
+
+Handler = Callable[[Request], Awaitable[Response]]
+
+
+class Page(NamedTuple):
+    """A route below a session's path. A read-only session gets no POST, and no page that is `for_writers`."""
+
+    method: str
+    path: str
+    handler: Callable[[Visit], Awaitable[Response]]
+    for_writers: bool = False
+
+
+def form_token_of(token: str) -> str:
+    """Returns what the forms of a session must send. Another site can neither read nor compute it."""
+    return hmac.digest(token.encode(), b"form", "sha256").hex()
+
+
+class Guard:
+    """Wraps handlers. A request without a token that the relay has issued costs no query."""
+
+    def __init__(
+        self, policy: PortalPolicy, sessions: PortalSessions, keys: PortalKeys, templating: Templating
+    ) -> None:
+        self._policy = policy
+        self._sessions = sessions
+        self._keys = keys
+        self._templating = templating
+        self._tokens = Rates(policy.requests_per_minute)
+        self._tenants = Rates(policy.requests_per_minute)
+
+    def admits(self, token: str) -> bool:
+        """Whether the database may be asked about a token. Raises HTTPException 429 if it is offered too often."""
+        if not self._keys.issued(token):
+            return False
+        self._tokens.take(token, time.monotonic())
+        return True
+
+    def route(self, page: Page) -> Route:
+        """Returns the route of a page that needs a session."""
+
+        async def answer(request: Request) -> Response:
+            token = request.cookies.get(COOKIE, "")
+            session = await self._sessions.find(token) if self.admits(token) else None
+            if session is None or session.name != request.path_params["session"]:
+                return self.ended(request)
+            if session.expired:
+                return self.ended(request, session.return_url)
+            self._tenants.take(session.tenant, time.monotonic())
+            form_token = form_token_of(token)
+            fields = QueryParams([(k, v.replace("\0", "").strip()) for k, v in request.query_params.multi_items()])
+            visit = request.state.visit = Visit(session, request.path_params, fields, form_token, self._policy.base)
+            if session.read_only and (page.for_writers or page.method == "POST"):
+                raise HTTPException(403, "You can look, but not change anything or see a secret.")
+            if page.method == "POST":
+                visit = visit._replace(fields=await browser.form(request, self._policy))
+                if not hmac.compare_digest(visit.field(FORM_TOKEN).encode(), form_token.encode()):
+                    raise HTTPException(403, "This form is out of date. Reload its page, then try again.")
+            return await page.handler(visit)
+
+        return Route("/s/{session}" + page.path, self.explained(answer), methods=[page.method])
+
+    def ended(self, request: Request, return_url: str | None = None) -> Response:
+        """Leads a browser without a session back to the application."""
+        return_url = return_url or self._policy.return_url
+        # A redirect would load the application into its own frame, and `form-action` forbids it after a form.
+        if return_url and request.method == "GET" and request.headers.get("sec-fetch-dest") == "document":
+            return RedirectResponse(return_url, 303)
+        return self._templating.page(None, "ended.html", 403, return_url=return_url)
+
+    def explained(self, handler: Handler) -> Handler:
+        """Wraps a handler, so that a customer sees neither a traceback nor the text of an operator's error."""
+
+        async def answer(request: Request) -> Response:
+            try:
+                return await handler(request)
+            except HTTPException as refusal:
+                return self.refuse(request, refusal)
+            except NotFoundError:
+                return self.refuse(request, HTTPException(404))
+            except AllowanceError as error:
+                sentence = f"You have reached the limit for one hour. Try again in {duration(error.retry_after_s)}."
+                wait = {"Retry-After": str(math.ceil(error.retry_after_s))}
+                return self.refuse(request, HTTPException(429, sentence, wait))
+            except (RelayError, *ERRORS) as error:
+                event(logging.WARNING, "portal_unavailable", why=str(error).partition("\n")[0])
+                return self.refuse(request, HTTPException(503, "Try again in a minute."))
+            except Exception as bug:  # noqa: BLE001 - a bug fails one response, not the process
+                event(logging.ERROR, "page_crashed", path=request.url.path, fault=bug)
+                return self.refuse(request, HTTPException(500, "The fault is ours. Try again later."))
+
+        return answer
+
+    def refuse(self, request: Request, refusal: HTTPException) -> Response:
+        """Returns the page for an HTTPException."""
+        answer = self._templating.error(getattr(request.state, "visit", None), refusal.status_code, refusal.detail)
+        answer.headers.update(refusal.headers or {})
+        return answer

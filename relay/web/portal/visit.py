@@ -1,0 +1,40 @@
+"""One request of a customer, after the guard has checked it."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+from urllib.parse import urlencode
+
+from starlette.datastructures import QueryParams
+from starlette.responses import RedirectResponse, Response
+
+from relay.operator.portal import Session
+
+FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
+
+
+class Visit(NamedTuple):
+    """`named` has the parameters of the path, and `fields` those of the query or the form. None names the tenant."""
+
+    session: Session
+    named: Mapping[str, str]
+    fields: QueryParams
+    form_token: str
+    base: str
+
+    @property
+    def tenant(self) -> str:
+        """The only tenant that this request may see."""
+        return self.session.tenant
+
+    def field(self, name: str) -> str:
+        """Returns a field, or "" if it is absent."""
+        return self.fields.get(name, "")
+
+    def url(self, path: str, **query: object) -> str:
+        """Returns the link to a page of this session, without the parameters that are empty."""
+        given = urlencode({name: value for name, value in query.items() if value not in ("", None)})
+        return f"{self.base}/s/{self.session.name}{path}?{given}".removesuffix("?")
+
+    def redirect(self, path: str, **query: object) -> Response:
+        """Returns a redirect to a page of this session."""
+        return RedirectResponse(self.url(path, **query), 303)

@@ -1,0 +1,113 @@
+"""The customer's words for states and failures. No text that was written for the operator reaches a page."""
+
+import json
+import re
+from typing import NamedTuple
+
+from relay.operator.endpoints.history import EndpointJob
+from relay.operator.endpoints.viewing import Endpoint
+from relay.rules.text import counted
+
+
+class Label(NamedTuple):
+    """The text and the tone of a badge."""
+
+    text: str
+    tone: str
+
+
+#: The statuses of jobs by the word that a URL has for them.
+STATUSES = {
+    "delivered": "done",
+    "failed": "dead",
+    "waiting": "pending",
+    "held back": "blocked",
+    "not sent": "discarded",
+}
+_LABELS = {
+    "done": Label("Delivered", "good"),
+    "dead": Label("Failed", "bad"),
+    "pending": Label("Waiting", "info"),
+    "running": Label("Sending", "info"),
+    "blocked": Label("Held back", "warn"),
+    "discarded": Label("Not sent", ""),
+}
+# These details tell only about the endpoint. Others may name a file, a proxy or a process of the operator.
+_ABOUT_THE_ENDPOINT = re.compile(r"[1-5]\d\d[ ,]|timed out after |certificate of |\S+ does not resolve: ")
+_FAILURES = {
+    "connect": "we could not connect",
+    "tls": "the TLS handshake failed",
+    "egress": "the host is at an address to which webhooks may not be sent",
+    "write": "the connection was closed before the request was sent",
+    "read": "the connection was closed before the response",
+    "protocol": "the response was not valid HTTP",
+}
+_OURS = "the attempt was interrupted on our side"
+_FIELDS = ("url: ", "headers: ", "filter: ", "secret: ")
+# Indenting takes time in proportion to the size, and so does a browser.
+_INDENTED_CHARACTERS = 65_536
+_JSON_PART = re.compile(r'"(?:[^"\\]|\\.)*"|[{\[]\s*[}\]]|[{}\[\],:]|[^\s{}\[\],:"]+')
+_DEEPEST_INDENT = 16
+
+
+def event_label(job: EndpointJob) -> Label:
+    """Returns the badge of an event."""
+    return Label("Retrying", "warn") if job.status == "pending" and job.attempts else _LABELS[job.status]
+
+
+def endpoint_label(endpoint: Endpoint) -> Label:
+    """Returns the badge of an endpoint."""
+    if endpoint.state != "active":
+        return Label("Paused", "warn") if endpoint.state == "paused" else Label("Disabled", "bad")
+    if endpoint.fault or endpoint.failing_since:
+        return Label("Failing", "bad")
+    return Label("Active", "good") if endpoint.blocking_job is None else Label("Needs attention", "warn")
+
+
+def failure(error: str) -> str:
+    """Returns why an attempt failed. `error` is its class and its detail, as in `status: 503 Service Unavailable`."""
+    error_class, _, detail = error.partition(": ")
+    return detail if _ABOUT_THE_ENDPOINT.match(detail) else _FAILURES.get(error_class, _OURS)
+
+
+def last_failure(endpoint: Endpoint) -> str:
+    """Returns why the last attempt at an endpoint failed. Its row has the detail without the class."""
+    detail = endpoint.failing_why or ""
+    return detail if _ABOUT_THE_ENDPOINT.match(detail) else "no valid response"
+
+
+def own_fault(endpoint: Endpoint) -> str | None:
+    """Returns the endpoint's fault if its customer can correct it."""
+    return endpoint.fault if endpoint.fault and endpoint.fault.startswith(_FIELDS) else None
+
+
+def period(seconds: float) -> str:
+    """Returns a setting such as `24 hours`, rounded down."""
+    units = ((86_400, "day"), (3_600, "hour"), (60, "minute"))
+    unit_s, unit = next((each for each in units if seconds >= 2 * each[0]), (1, "second"))
+    return counted(int(seconds // unit_s), unit)
+
+
+def indented(text: str) -> str:
+    """Returns JSON with one value on a line, and any other text as it is. Numbers keep their digits."""
+    if len(text) > _INDENTED_CHARACTERS or not _is_json(text):
+        return text
+    parts, depth = [], 0
+    for part in _JSON_PART.findall(text):
+        depth += (part in {"{", "["}) - (part in {"}", "]"})
+        new_line = "\n" + "  " * min(depth, _DEEPEST_INDENT)
+        if part in {"{", "[", ","}:
+            parts.append(part + new_line)
+        elif part in {"}", "]"}:
+            parts.append(new_line + part)
+        else:
+            parts.append(": " if part == ":" else part)
+    return "".join(parts)
+
+
+def _is_json(text: str) -> bool:
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError):
+        return False
+    return True

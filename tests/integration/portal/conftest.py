@@ -1,0 +1,44 @@
+"""The portal over a database with endpoints enabled and no replica."""
+
+from collections.abc import AsyncIterator
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.operator.endpoints.scope import Scope
+from tests.integration.portal.site import Customer, Site, site
+from tests.integration.tenants.conftest import database, globex  # noqa: F401 - fixtures
+from tests.integration.tenants.policy import POLICY
+
+
+@pytest.fixture(scope="module")
+async def _scope(migrated: str) -> AsyncIterator[Scope]:
+    dsn = psycopg.conninfo.make_conninfo(migrated, options="-c role=outbox_relay")
+    async with Database(dsn, name="test") as connections:
+        yield Scope(connections, POLICY, "acme", "Ada")
+
+
+@pytest.fixture(scope="module")
+async def _site(_scope: Scope) -> AsyncIterator[Site]:
+    """One server for a file, since compiling the templates takes longer than a test."""
+    async with site(_scope) as found:
+        yield found
+
+
+@pytest.fixture
+def acme(database: str, _scope: Scope) -> Scope:  # noqa: ARG001, F811 - it empties the tables
+    """A tenant, with the privileges of the relay's role."""
+    return _scope
+
+
+@pytest.fixture
+def portal(acme: Scope, _site: Site) -> Site:  # noqa: ARG001 - it empties the tables
+    """The portal at https://app.example/webhooks."""
+    return _site
+
+
+@pytest.fixture
+async def customer(portal: Site) -> Customer:
+    """Ada of acme, who may change everything."""
+    return await portal.enter("acme", by="Ada")

@@ -1,0 +1,18 @@
+"""The buffers that a page reads do not grow with the tables. `make portal-pages` counts them at full size."""
+
+import pytest
+
+from tests.conftest import MAJOR
+from tests.integration.portal.buffers import MOST, meter
+
+
+@pytest.mark.skipif(MAJOR == "14", reason="a session of PostgreSQL 14 cannot be told to report its counts")
+async def test_no_page_reads_more_when_the_tables_double(postgres, template):
+    async with meter(postgres.create_database("portal_buffers", template=template)) as measured:
+        await measured.grow(endpoints=1_000, jobs=32_000, every=2)
+        small = await measured.pages()
+        await measured.grow(endpoints=2_000, jobs=64_000, every=2)
+        large = await measured.pages()
+    assert 0 < min(large.values()) <= max(large.values()) <= MOST
+    # An index may have gained a level.
+    assert {page: (small[page], large[page]) for page in large if large[page] > 1.4 * small[page] + 20} == {}

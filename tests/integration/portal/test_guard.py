@@ -1,0 +1,121 @@
+"""What makes the portal fit for the internet: headers, cookies, and bounds."""
+
+import asyncio
+import contextlib
+import dataclasses
+
+from relay.database.connection.pool import Database
+from tests.integration.portal.site import BASE, KEYS, site, text
+from tests.support.ports import free_port
+
+
+async def test_the_port_serves_nothing_else_and_every_response_has_the_policy(portal, customer):
+    others = ["/admin/", "/admin/api/v1/status", "/metrics", "/livez", "/static/app.css", "/static/%2e%2e/guard.py"]
+    missing = [await portal.client.get(prefix + path) for path in others for prefix in ("", BASE)]
+    assert {each.status_code for each in missing} == {404}
+    found = [await customer.get("/"), await portal.client.get("/open"), await portal.client.get("/static/ui.css")]
+    assert {each.status_code for each in found} == {200}
+    for answer in missing + found:
+        policy = answer.headers["content-security-policy"]
+        assert policy.startswith("default-src 'none';")
+        assert policy.endswith("frame-ancestors 'none'")
+        assert "unsafe" not in policy
+        assert answer.headers["referrer-policy"] == "same-origin"
+    assert found[0].headers["cache-control"] == "no-store"
+
+
+async def test_a_cookie_is_sent_from_other_sites_only_if_they_may_frame_the_portal(portal, acme):
+    cookie = (await portal.use(await portal.link())).headers["set-cookie"]
+    assert cookie.endswith("; HttpOnly; SameSite=Lax; Secure")
+    async with site(acme, frame_ancestors=["https://a.example", "https://*.b.example"]) as framed:
+        answer = await framed.use(await framed.link())
+    assert answer.headers["set-cookie"].endswith("; HttpOnly; SameSite=None; Secure; Partitioned")
+    assert answer.headers["content-security-policy"].endswith("frame-ancestors https://a.example https://*.b.example")
+
+
+async def test_another_site_cannot_use_a_link_in_the_customers_browser(portal):
+    headers = {"Origin": "https://other.example", "Cookie": "portal_probe=1"}
+    assert (await portal.client.post("/open", data={"token": await portal.link()}, headers=headers)).status_code == 403
+
+
+async def test_the_name_the_logo_and_the_accent_are_settings(acme, tmp_path):
+    (tmp_path / "logo.svg").write_text("<svg/>")
+    async with site(acme, name="A & B", logo_file=str(tmp_path / "logo.svg"), accent="#0f766e") as portal:
+        page, logo, theme = [await portal.client.get(BASE + path) for path in ("/open", "/logo", "/theme.css")]
+    assert f'<img src="{BASE}/logo" alt="">A &amp; B' in page.text
+    assert (logo.headers["content-type"], logo.text) == ("image/svg+xml", "<svg/>")
+    assert theme.text == ":root { --accent: #0f766e; }\n"
+
+
+async def test_bodies_and_the_number_of_fields_are_bounded(customer):
+    assert (await customer.post("/endpoints/new", {"url": "x" * 65_536})).status_code == 413
+    assert (await customer.post("/endpoints/new", {"topics": ["a"] * 300})).status_code == 400
+
+
+async def test_odd_input_is_no_fault_of_the_server(portal, customer):
+    paths = ["/events?entity=%00%ff&topic=%ed%a0%80", "/events?since=soon", "/events?after=%c3%a9", "/events/%00"]
+    paths += ["/events?until=9999-12-31T23:59:59", "/events?since=0001-01-01&until=0001-01-01", "/endpoints/%00"]
+    paths += ["/events?until=36500d", "/events/AAAA", "/events/" + "A" * 40]
+    assert [(await customer.get(path)).status_code for path in paths] == [
+        200,
+        400,
+        404,
+        404,
+        200,
+        200,
+        404,
+        200,
+        404,
+        404,
+    ]
+    assert (await portal.use("é\0=")).json()["outcome"] == "used"
+    assert (await portal.client.get("/static/%00")).status_code == 404
+    assert (await customer.post("/endpoints/new", {"form_token": "é"})).status_code == 403
+
+
+async def test_a_tenant_beyond_its_rate_waits_and_others_do_not(acme):
+    async with site(acme, requests_per_minute=1) as portal:
+        first, second, other = await portal.enter(), await portal.enter(), await portal.enter("globex")
+        assert (await first.get("/")).status_code == 200
+        # One request a minute is allowed, so one of these two is refused however slow the machine is.
+        refused = [each for each in (await second.get("/"), await first.get("/")) if each.status_code == 429]
+        assert int(refused[0].headers["retry-after"]) > 0
+        assert (await other.get("/")).status_code == 200
+
+
+async def test_without_the_database_an_invented_token_is_refused_and_a_customer_told_to_wait(acme, customer):
+    dsn = f"host=127.0.0.1 port={free_port()} user=hunter2"
+    async with (
+        Database(dsn, name="test", connect_timeout_s=0.05) as away,
+        site(dataclasses.replace(acme, database=away)) as portal,
+    ):
+        customer = dataclasses.replace(customer, client=portal.client)
+        assert (await dataclasses.replace(customer, token=KEYS.token()[::-1]).get("/")).status_code == 403
+        answer = await customer.get("/")
+    assert answer.status_code == 503
+    assert text(answer).endswith("Not available right now Try again in a minute.")
+
+
+async def closed(reader: asyncio.StreamReader) -> bool:
+    with contextlib.suppress(ConnectionResetError):
+        return await reader.read() == b""
+    return True
+
+
+async def test_a_request_that_never_ends_loses_its_connection(acme):
+    async with site(acme, request_s=0.05) as portal:
+        reader, writer = await asyncio.open_connection("127.0.0.1", portal.client.base_url.port)
+        writer.write(b"GET /open HTTP/1.1\r\nHost: app.exa")
+        assert await closed(reader)
+        writer.close()
+
+
+async def test_a_connection_beyond_the_limit_is_closed(acme):
+    async with site(acme, connections=3) as portal:
+        port = portal.client.base_url.port
+        streams = [await asyncio.open_connection("127.0.0.1", port) for _ in range(4)]
+        assert await closed(streams[-1][0])
+        streams[0][1].write(b"GET /theme.css HTTP/1.1\r\nHost: app.example\r\n\r\n")
+        assert await streams[0][0].readline() == b"HTTP/1.1 200 OK\r\n"
+        for _, writer in streams:
+            writer.close()

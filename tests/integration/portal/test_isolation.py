@@ -1,0 +1,123 @@
+"""Every route of the portal, tried by somebody who may not use it. The table is the portal's own list of pages."""
+
+import dataclasses
+from urllib.parse import urlencode
+
+import pytest
+
+from relay.operator.endpoints.rotation import show_secret
+from relay.web.portal.guard import Page
+from tests.integration.portal.site import KEYS, Customer, text
+from tests.integration.tenants.conftest import BLOCKING, added, failed, job, rows
+
+OPEN = {"/static", "/", "/open", "/theme.css", "/logo"}
+TABLES = ("endpoint", "job", "operation", "tenant_allowance")
+
+
+@dataclasses.dataclass
+class Owned:
+    """An endpoint of a tenant, and a job that blocks its entity there."""
+
+    endpoint: str
+    job_id: int
+    url: str
+
+    async def ask(self, customer: Customer, page: Page, *, hidden_for="acme", **headers):
+        """Sends a request to a route that would succeed for the owner."""
+        path = page.path.format(endpoint=self.endpoint, event=KEYS.hide(hidden_for, str(self.job_id)))
+        if page.method == "GET":
+            return await customer.get(path, **headers)
+        return await customer.post(path, {"url": self.url, "topics": "*", "since": "1h"}, **headers)
+
+
+async def owned_by(scope, connection, receiver) -> Owned:
+    url = receiver.url("/hunter2")
+    name = await added(scope, url, description=f"of-{scope.tenant}", headers={"X-Hunter2": "hunter2"}, on_dead="block")
+    job_id = await job(connection, scope.tenant, BLOCKING, entity_key=f"entity-of-{scope.tenant}")
+    await failed(connection, job_id)
+    return Owned(name, job_id, url)
+
+
+@pytest.fixture
+async def own(acme, connection, receiver):
+    return await owned_by(acme, connection, receiver)
+
+
+@pytest.fixture
+async def foreign(globex, connection, receiver):
+    return await owned_by(globex, connection, receiver)
+
+
+async def everything(connection):
+    return [await rows(connection, f"SELECT t::text FROM outbox.{table} t ORDER BY 1") for table in TABLES]  # noqa: S608
+
+
+def test_every_route_is_in_the_table_or_needs_no_session(portal):
+    routes = {route.path for route in portal.portal.application._app.routes}
+    assert routes == OPEN | {"/s/{session}" + page.path for page in portal.portal.pages}
+
+
+async def test_the_owner_can_use_every_route(portal, acme, customer, connection, receiver):
+    """So the refusals below are not those of requests that could never succeed."""
+    for page in portal.portal.pages:
+        await connection.execute("DELETE FROM outbox.job; DELETE FROM outbox.endpoint")
+        answer = await (await owned_by(acme, connection, receiver)).ask(customer, page)
+        assert answer.status_code in {200, 303}, (page, text(answer))
+
+
+@pytest.mark.parametrize("hidden_for", ["globex", "acme"], ids=["copied from its page", "as if the key had leaked"])
+async def test_no_route_finds_an_id_of_another_tenant(portal, customer, own, foreign, connection, receiver, hidden_for):
+    before = await everything(connection)
+    missing = dataclasses.replace(own, endpoint="ep." + "0" * 20, job_id=10**9)
+    for page in portal.portal.pages:
+        if "{" in page.path:
+            answer = await foreign.ask(customer, page, hidden_for=hidden_for)
+            assert (answer.status_code, answer.text) == (404, (await missing.ask(customer, page)).text), page
+    assert await everything(connection) == before
+    assert receiver.arrivals == []
+
+
+async def test_no_parameter_shows_anything_of_another_tenant(portal, customer, own, foreign):
+    queries = [{"tenant": "globex"}, {"endpoint": foreign.endpoint}, {"after": KEYS.hide("acme", str(10**9))}]
+    for page in portal.portal.pages:
+        for query in queries if page.method == "GET" else ():
+            answer = await own.ask(customer, page._replace(path=f"{page.path}?{urlencode(query)}"))
+            assert answer.status_code == 200, page
+            assert "of-globex" not in answer.text, page
+
+
+async def test_a_read_only_session_changes_nothing_and_sees_no_secret(portal, acme, own, connection, receiver):
+    reader, secret = await portal.enter(read_only=True), (await show_secret(acme, own.endpoint)).secret
+    before, readable = await everything(connection), set()
+    for page in portal.portal.pages:
+        answer = await own.ask(reader, page)
+        if answer.status_code != 403:
+            readable.add((page.method, page.path, answer.status_code))
+        assert [each for each in (secret[6:].lower(), "hunter2", 'method="post"') if each in answer.text.lower()] == []
+    paths = ("/", "/topics", "/endpoints/{endpoint}", "/events", "/events/{event}")
+    assert readable == {("GET", path, 200) for path in paths}
+    assert await everything(connection) == before
+    assert receiver.arrivals == []
+
+
+async def test_no_route_works_without_a_session(portal, customer, own, connection):
+    before = await everything(connection)
+    for page in portal.portal.pages:
+        answer = await own.ask(dataclasses.replace(customer, token=""), page)
+        assert (answer.status_code, "of-acme" in answer.text) == (403, False), page
+    assert await everything(connection) == before
+
+
+async def test_no_form_works_from_another_site_or_another_session(portal, customer, own, connection, receiver):
+    before, other = await everything(connection), await portal.enter()
+    for page in portal.portal.pages:
+        if page.method == "POST":
+            answers = [
+                await own.ask(customer, page, Origin="https://other.example", Sec_Fetch_Site="cross-site"),
+                await own.ask(customer, page, Origin="null"),
+                await own.ask(dataclasses.replace(customer, form_token=""), page),
+                await own.ask(dataclasses.replace(customer, form_token=other.form_token), page),
+            ]
+            assert {each.status_code for each in answers} == {403}, page
+    assert await everything(connection) == before
+    assert receiver.arrivals == []

@@ -1,0 +1,212 @@
+"""What the portal's pages say and do. `make browser` follows the whole stories, with a replica."""
+
+import html
+import json
+import re
+
+from aiohttp import web
+
+from relay.operator.endpoints import changes, history, viewing
+from relay.operator.endpoints.rotation import show_secret
+from relay.web.portal.wording import indented
+from tests.integration.portal.site import event, site, text
+from tests.integration.tenants.conftest import BLOCKING, DEAD, DONE, URL, added, failed, job, rows, with_policy
+
+MARKUP = "<img src=x>"
+JARGON = re.compile(
+    r"\b(lanes?|leases?|replicas?|jobs?|traces?|relay(?!-)|operator|tenants?|destinations?|dead)\b", re.I
+)
+FIRST_ID = 7_654_321_000
+
+
+async def test_the_form_adds_one_endpoint_even_if_it_is_sent_twice(acme, customer, connection):
+    page = await customer.get("/endpoints/new")
+    form = dict(re.findall(r'type="hidden" name="(\w+)" value="(\w+)"', page.text))
+    form |= {"url": URL, "topics": ["order.paid", "invoice.sent"], "filter": '{"path": "$.a", "eq": 1}'}
+    form |= {"headers": "Authorization: Bearer a:b\r\n", "on_dead": "block"}
+    for _ in range(2):
+        answer = await customer.post("/endpoints/new", form)
+    [endpoint] = await viewing.list_endpoints(acme, with_url=True)
+    assert (endpoint.url, endpoint.topics, endpoint.on_dead) == (URL, ["order.paid", "invoice.sent"], "block")
+    assert (endpoint.filter, endpoint.header_names) == ({"path": "$.a", "eq": 1}, ["Authorization"])
+    assert (await show_secret(acme, endpoint.name)).secret in await customer.read(answer.headers["location"])
+    assert await rows(connection, "SELECT actor FROM outbox.operation WHERE verb = 'endpoint add'") == [
+        ("Ada (portal)",)
+    ]
+
+
+async def test_an_invalid_field_is_marked_and_the_input_is_kept(customer):
+    for name, value in {
+        "url": "ftp://a.example",
+        "filter": "{",
+        "headers": "no colon",
+        "description": "x" * 1025,
+    }.items():
+        answer = await customer.post("/endpoints/new", {"url": URL, "topics": "*", name: value})
+        assert answer.status_code == 400
+        assert f'aria-describedby="{name}-hint" aria-invalid="true"' in answer.text
+        assert value in answer.text
+    assert "choose at least one" in text(await customer.post("/endpoints/new", {"url": URL}))
+
+
+async def test_saving_keeps_the_patterns_and_headers_that_the_application_has_set(acme, customer):
+    name = await added(acme, topics=["order.*"], headers={"X-Key": "k3y-value"}, filter='{"path": "$.a", "eq": 1}')
+    page = await customer.get(f"/endpoints/{name}/settings")
+    assert "k3y-value" not in page.text
+    form = {"url": URL, "topics": re.findall(r'name="topics" value="([^"]+)" checked', page.text)}
+    await customer.post(f"/endpoints/{name}/settings", form)
+    endpoint = await viewing.show(acme, name, with_url=True)
+    assert (endpoint.topics, endpoint.header_names, endpoint.filter) == (["order.*"], ["X-Key"], None)
+    await customer.post(f"/endpoints/{name}/settings", form | {"remove_headers": "on"})
+    assert (await viewing.show(acme, name, with_url=True)).header_names == []
+
+
+async def test_the_snippet_verifies_a_request_with_the_previous_and_the_new_secret(acme, customer, receiver):
+    name = (await changes.add(acme, changes.Fields(receiver.url()), secret="an-imported-secret")).endpoint.name
+    await customer.post(f"/endpoints/{name}/secret")
+    await customer.post(f"/endpoints/{name}/test")
+    page = html.unescape((await customer.get(f"/endpoints/{name}/secret")).text)
+    snippet = {}
+    exec(re.search(r'id="snippet-1">(.*?)</pre>', page, re.DOTALL)[1], snippet)  # noqa: S102
+    [arrival] = receiver.arrivals
+    headers = {header.lower(): value for header, value in arrival.headers.items()}
+    for secret in ("an-imported-secret", re.search(r'id="secret">(.*?)<', page)[1]):
+        assert snippet["verified"](secret, headers, arrival.body)
+        assert not snippet["verified"](secret, headers, arrival.body + b" ")
+
+
+async def test_tests_beyond_the_allowance_are_refused_with_the_time_to_wait(acme, receiver):
+    name = await added(acme, receiver.url())
+    async with site(with_policy(acme, tests_per_hour=1)) as portal:
+        customer = await portal.enter()
+        answers = [await customer.post(f"/endpoints/{name}/test") for _ in range(2)]
+    assert ([each.status_code for each in answers], len(receiver.arrivals)) == ([200, 429], 1)
+    assert "Try again in" in text(answers[1])
+
+
+async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver):
+    async def answer(_):
+        return web.Response(status=500, text=MARKUP, content_type="text/html")
+
+    receiver.answer = answer
+    name = await added(acme, receiver.url(), description=MARKUP, on_dead="block")
+    job_id = await job(connection, "acme", BLOCKING, entity_key=MARKUP)
+    await job(connection, "acme", entity_key=MARKUP)
+    await failed(connection, job_id)
+    await connection.execute("UPDATE outbox.job SET payload = %s, idempotency_key = '<img'", (json.dumps(MARKUP),))
+    await connection.execute("UPDATE outbox.attempt SET response = %s", (MARKUP.encode(),))
+    await connection.execute("UPDATE outbox.topic SET description = %s", (MARKUP,))
+    customer = await portal.enter(label=MARKUP)
+    paths = [page.path for page in portal.portal.pages if page.method == "GET"]
+    paths = [each.replace("/events/{event}", event(job_id)).format(endpoint=name) for each in paths]
+    pages = [await customer.get(f"{path}?entity={MARKUP}&done={MARKUP}") for path in paths]
+    pages.append(await customer.post(f"/endpoints/{name}/test"))
+    assert {(page.status_code, "<img" in page.text) for page in pages} == {(200, False)}
+    assert text(pages[-1]).endswith(MARKUP)
+    assert f'Payload "{MARKUP}"' in await customer.read(event(job_id))
+
+
+async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, customer, connection):
+    await connection.execute("SELECT setval('outbox.job_id_seq', %s)", (FIRST_ID,))
+    name = await added(acme, on_dead="block")
+    states = [BLOCKING, {"status": "'blocked'"}, {}, DEAD, DONE, *[DONE] * 25]
+    ids = [await job(connection, "acme", state, entity_key="order-1") for state in states]
+    await connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, trace_id)"
+        " SELECT j.id, c.n, 1, 'pod-0badcafe', c.class, 'the lease of replica 10.1.2.3', 1, repeat('ab', 16)"
+        "   FROM outbox.job j, unnest('{connect,tls,internal,lease_expired}'::text[]) WITH ORDINALITY c (class, n);"
+        "UPDATE outbox.endpoint SET failing_since = now(), failing_why = 'the lease of replica 10.1.2.3'"
+    )
+    paths = [page.path.format(endpoint=name, event="") for page in portal.portal.pages if page.method == "GET"]
+    paths = [each for each in paths if not each.startswith("/events/")] + [event(each) for each in ids[:5]]
+    pages = [await customer.get(path) for path in paths]
+    pages += [await customer.post(f"{event(ids[2])}/resend"), await customer.post(f"{event(ids[4])}/skip")]
+    await connection.execute("UPDATE outbox.endpoint SET state = 'disabled', state_by = 'operator', state_why = 'jobs'")
+    pages += [await customer.post(f"/endpoints/{name}/{verb}") for verb in ("enable", "test")]
+    pages += [await customer.get(f"/endpoints/{name}")]
+    assert [page.status_code for page in pages] == [200] * len(paths) + [409] * 4 + [200]
+    for page in pages:
+        assert JARGON.findall(text(page)) == [], page.url
+        assert [each for each in (str(FIRST_ID)[:8], "0badcafe", "10.1.2.3", "ab" * 16) if each in page.text] == []
+
+
+async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(acme, customer, connection):
+    name = await added(acme)
+    await job(connection, "acme", {"run_at": "now() + interval '90 min'"})
+    sentences = {
+        "state = 'active'": "Events are waiting, and the next try is in 1 h.",
+        "failing_since = now() - interval '150 min', failing_why = '503 Service Unavailable', probing = true,"
+        " probe_at = now() + interval '210 min'": "Attempts began to fail 2 h ago (503 Service Unavailable), and the"
+        " next try is in 3 h.",
+        "state = 'paused'": "so its events wait until it is resumed.",
+        "state = 'disabled', state_by = 'relay', state_why = 'it has answered 410 Gone'": "because it has answered 410",
+        "state = 'active', fault = NULL": "Events of that period were not kept for it.",
+        "fault = 'url: has no host'": "Events wait until this setting is corrected: url: has no host.",
+    }
+    for change, sentence in sentences.items():
+        await connection.execute(f"UPDATE outbox.endpoint SET {change}")  # noqa: S608
+        assert sentence in await customer.read(f"/endpoints/{name}")
+
+
+async def test_an_endpoint_shows_which_entity_waits_behind_which_event(acme, customer, connection):
+    name = await added(acme, on_dead="block")
+    dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
+    retry = {"attempts": "1", "claims": "1", "run_at": "now() + interval '150 min'"}
+    await job(connection, "acme", retry, entity_key="order-2", topic="invoice.sent")
+    later = [await job(connection, "acme", {"status": "'blocked'"}, entity_key=f"order-{n}") for n in (1, 1, 2)]
+    await job(connection, "acme", retry)
+    page = await customer.read(f"/endpoints/{name}")
+    assert "Next try order-1 order.paid 2 when it is resent order-2 invoice.sent 1 in 2 h Recent events" in page
+    assert f'{event(dead)}">an earlier event of order-1' in (await customer.get(event(later[1]))).text
+    assert "an earlier event of order-2, whose next try is in 2 h." in await customer.read(event(later[2]))
+
+
+async def test_events_are_found_by_topic_entity_time_key_and_status_and_page_by_page(acme, customer, connection):
+    await added(acme)
+    old = {**DEAD, "created_at": "'2020-01-01 12:00Z'", "idempotency_key": "'key-1'"}
+    wanted = await job(connection, "acme", old, entity_key="order-1", topic="invoice.sent")
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(1, 25)"
+    )
+
+    async def found(path):
+        page = (await customer.get(path)).text
+        older = re.search(r'href="([^"]*)">Older', page)
+        return re.findall(r'/events/[\w-]+(?=")', page), older and html.unescape(older[1])
+
+    for query in ("topic=invoice.sent", "entity=order-1", "key=key-1", "until=2020-01-01", "status=failed"):
+        assert await found(f"/events?{query}") == ([event(wanted)], None), query
+    newest, older = await found("/events")
+    assert (len(newest), await found(older)) == (25, ([event(wanted)], None))
+    assert await found("/events?since=2020-01-01T12:01") == (newest, None)
+
+
+async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
+    await added(acme)
+    wanted = await job(connection, "acme", {"created_at": "'2020-01-01 12:00Z'"})
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(1, %s)",
+        (history.WIDTH,),
+    )
+    assert event(wanted) in (await customer.get("/events?until=2020-01-02")).text
+
+
+async def test_a_resend_that_the_allowance_cuts_short_offers_to_continue(acme, connection):
+    name = await added(acme)
+    ids = [await job(connection, "acme", DEAD) for _ in range(3)]
+    async with site(with_policy(acme, resends_per_hour=2)) as portal:
+        customer = await portal.enter()
+        first = await customer.post(f"/endpoints/{name}/resend", {"since": "1h"})
+        assert "2 events will be sent again. There may be more" in text(first)
+        assert await rows(connection, "SELECT id FROM outbox.job WHERE status = 'dead'") == [(ids[2],)]
+        await connection.execute("DELETE FROM outbox.tenant_allowance")
+        after = re.search(r'name="after" value="([^"]+)"', first.text)[1]
+        second = await customer.post(f"/endpoints/{name}/resend", {"since": "1h", "after": after})
+    assert "1 event will be sent again. Resend" in text(second)
+
+
+def test_a_payload_is_indented_without_changing_a_value():
+    written = '{"a":[1.10,12345678901234567890.5e1,{ }],"b":"{,\\" :]","a":null}'
+    lines = ["{", '  "a": [', "    1.10,", "    12345678901234567890.5e1,", "    { }", "  ],", '  "b": "{,\\" :]",']
+    assert indented(written).split("\n") == [*lines, '  "a": null', "}"]
+    assert indented("not {json}") == "not {json}"

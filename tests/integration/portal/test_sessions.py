@@ -1,0 +1,150 @@
+"""A link works once, and opens a session that every process accepts until it expires or is revoked."""
+
+import asyncio
+import dataclasses
+
+import pytest
+
+from relay.errors import InvalidFieldError
+from relay.operator.endpoints.erasure import erase_tenant
+from tests.integration.portal.site import BASE, KEYS, site, text
+from tests.integration.tenants.conftest import added, rows, with_policy
+from tests.integration.tenants.policy import FIRST, OTHER
+
+BACK = "https://app.example/settings?tab=webhooks"
+
+
+async def expire(connection, ago="1 s"):
+    await connection.execute("UPDATE outbox.portal_session SET expires_at = now() - %s::interval", (ago,))
+
+
+async def test_a_link_works_once_even_if_it_is_used_several_times_at_once(portal):
+    token = await portal.link()
+    answers = await asyncio.gather(*(portal.use(token) for _ in range(8)))
+    assert sorted(each.json()["outcome"] for each in answers) == ["opened"] + ["used"] * 7
+    assert sum("set-cookie" in each.headers for each in answers) == 1
+
+
+async def test_a_preview_that_fetches_the_link_does_not_use_it(portal):
+    link = await portal.portal.sessions.link("acme")
+    address, _, token = link.url.partition("#")
+    assert address == "https://app.example/webhooks/open"
+    page = await portal.client.get(f"{BASE}/open")
+    assert "data-at-once" not in page.text
+    assert (await portal.use(token)).json()["outcome"] == "opened"
+
+
+async def test_a_browser_that_drops_cookies_does_not_use_the_link(portal):
+    token = await portal.link()
+    assert (await portal.use(token, cookie="other=1")).json() == {"outcome": "blocked"}
+    assert (await portal.use(token)).json()["outcome"] == "opened"
+
+
+async def test_an_expired_link_names_the_way_back(portal, connection):
+    token = await portal.link(return_url=BACK)
+    await expire(connection)
+    answer = await portal.use(token)
+    assert (answer.json()["outcome"], answer.json()["return_url"]) == ("used", BACK)
+    assert "set-cookie" not in answer.headers
+
+
+async def test_links_and_sessions_get_their_own_lifetimes(acme, connection):
+    left = "SELECT round(extract(epoch FROM expires_at - now()) / 3600) FROM outbox.portal_session"
+    async with site(acme, link_s="2h", session_s="9h") as portal:
+        token = await portal.link()
+        assert await rows(connection, left) == [(2,)]
+        await portal.use(token)
+        assert await rows(connection, left) == [(9,)]
+
+
+async def test_a_links_token_is_no_session_and_a_sessions_token_no_link(portal, customer):
+    token = await portal.link()
+    home = (await portal.use(token)).json()["home"].removesuffix("/")
+    assert (await dataclasses.replace(customer, home=home, token=token).get("/")).status_code == 403
+    assert (await portal.use(customer.token)).json()["outcome"] == "used"
+
+
+async def test_the_database_holds_no_token(portal, customer, connection):
+    token = await portal.link()
+    stored = repr(await rows(connection, "SELECT s::text FROM outbox.portal_session s"))
+    assert stored.count("acme") == 2
+    assert [each for each in (token, customer.token) if each in stored or each.encode().hex() in stored] == []
+
+
+async def test_another_process_accepts_the_session_even_after_a_new_key_was_added(acme, customer):
+    async with site(with_policy(acme, keys=(OTHER, FIRST))) as other:
+        assert "first webhook" in await dataclasses.replace(customer, client=other.client).read("/")
+
+
+async def test_two_tenants_in_one_browser_have_a_cookie_each_and_never_mix(portal, globex, customer):
+    await added(globex, description="of globex")
+    answer = await portal.use(await portal.link("globex"))
+    assert f"Path={answer.json()['home']};" in answer.headers["set-cookie"]
+    other = await portal.enter("globex")
+    assert "of globex" in await other.read("/")
+    assert "of globex" not in await customer.read("/")
+    assert (await dataclasses.replace(customer, token=other.token).get("/")).status_code == 403
+
+
+async def test_an_expired_session_leads_back_to_the_application(portal, connection):
+    customer = await portal.enter(return_url=BACK)
+    await expire(connection)
+    window = await customer.get("/", Sec_Fetch_Dest="document")
+    assert (window.status_code, window.headers["location"]) == (303, BACK)
+    for answer in (await customer.get("/", Sec_Fetch_Dest="iframe"), await customer.post("/endpoints/new")):
+        assert answer.status_code == 403
+        assert f'href="{BACK}" target="_top"' in answer.text
+
+
+async def test_revoking_ends_the_links_and_sessions_of_one_tenant(acme, connection):
+    async with site(acme, return_url=BACK) as portal:
+        customer, other, token = await portal.enter(), await portal.enter("globex"), await portal.link()
+        assert (await portal.portal.sessions.revoke("acme", actor="Ada")).revoked == 2
+        assert (await customer.get("/", Sec_Fetch_Dest="document")).headers["location"] == BACK
+        assert (await portal.use(token)).json()["outcome"] == "used"
+        assert (await other.get("/")).status_code == 200
+    audit = "SELECT actor, detail ->> 'tenant' FROM outbox.operation WHERE verb = 'portal revoke'"
+    assert await rows(connection, audit) == [("Ada", "acme")]
+
+
+async def test_erasing_a_tenant_ends_its_sessions(acme, customer, connection):
+    await erase_tenant(acme)
+    assert "session has ended" in text(await customer.get("/"))
+    assert await rows(connection, "SELECT FROM outbox.portal_session") == []
+
+
+async def test_rows_are_deleted_a_day_after_they_have_expired(portal, connection):
+    await connection.execute(
+        "INSERT INTO outbox.portal_session (link_hash, tenant, read_only, actor, expires_at)"
+        " SELECT int4send(n), 'acme', false, '', now() - interval '1 h' * CASE n WHEN 1 THEN 23 ELSE 25 END"
+        "   FROM generate_series(1, 1500) n"
+    )
+    await portal.link()
+    await portal.portal.sessions.forget()
+    assert await rows(connection, "SELECT count(*) FROM outbox.portal_session") == [(2,)]
+
+
+async def test_a_token_with_a_valid_tag_still_needs_its_row(portal, customer):
+    assert (await portal.use(KEYS.token())).json()["outcome"] == "used"
+    assert (await dataclasses.replace(customer, token=KEYS.token()).get("/")).status_code == 403
+
+
+async def test_an_invalid_argument_of_a_link_is_named(portal):
+    invalid = {
+        "return_url": [
+            "javascript:alert(1)",
+            "//app.example",
+            "https://a@b.example",
+            "https://a.example/\n",
+            "https://[",
+        ],
+        "by": ["", "a\nb", "\ud800"],
+        "label": ["x" * 81],
+    }
+    for name, values in invalid.items():
+        for value in values:
+            with pytest.raises(InvalidFieldError, match=f"^{name}: "):
+                await portal.link(**{name: value})
+    for tenant in ("", "é" * 128, "a\0", "\ud800"):
+        with pytest.raises(InvalidFieldError, match=r"^tenant: "):
+            await portal.link(tenant)

@@ -1,0 +1,11 @@
+"""`make screenshots` writes docs/images/portal.png."""
+
+from tests.release.browser.portal.conftest import enter, tab
+from tests.release.browser.screenshots import IMAGES
+
+
+async def test_an_endpoint_whose_entities_wait(chromium, history):
+    async with tab(chromium) as page:
+        home = await enter(page, await history.link())
+        await page.goto(f"{home}/endpoints/{history.endpoint}")
+        await page.screenshot(path=IMAGES / "portal.png", full_page=True)

@@ -1,0 +1,114 @@
+"""`make browser`: the portal in an iframe on another site, and below the path of a real nginx."""
+
+import contextlib
+
+import pytest
+from aiohttp import web
+from playwright.async_api import expect
+
+from tests.integration.portal.site import site
+from tests.integration.tenants.conftest import URL, added
+from tests.release.browser.portal.conftest import BRAND, enter, tab
+from tests.release.browser.test_proxied import nginx
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver
+
+# With this directive, Chromium stands in for a browser that knows no partitioned cookies.
+UNPARTITIONED = r"proxy_hide_header Set-Cookie; add_header Set-Cookie $plain_cookie;"
+PLAIN_COOKIE = r'map $upstream_http_set_cookie $plain_cookie { "~^(.*); Partitioned$" $1; }'
+
+
+@contextlib.asynccontextmanager
+async def application(scope, folder, *, target="", directives=""):
+    """Yields the address of an application on localhost, and a portal below /relay of a proxy on 127.0.0.1.
+
+    The application's /frame embeds a new link, /redirect leads to one, and /back is where sessions end.
+    """
+
+    async def answer(arrival):
+        if arrival.path not in {"/frame", "/redirect"}:
+            return web.Response(text="<title>Shop</title><h1>Settings</h1>", content_type="text/html")
+        link = (await portal.portal.sessions.link("acme")).url
+        if arrival.path == "/redirect":
+            return web.Response(status=303, headers={"Location": link})
+        return web.Response(text=f'<iframe src="{link}" width="1000" height="700"></iframe>', content_type="text/html")
+
+    port = free_port()
+    location = f"proxy_pass http://127.0.0.1:{port}{target}; {directives}"
+    async with Receiver(answer) as shop, nginx(folder, location, PLAIN_COOKIE) as proxy:
+        origin = f"http://localhost:{shop.port}"
+        settings = {"url": f"{proxy}/relay", "frame_ancestors": [origin], "return_url": f"{origin}/back", **BRAND}
+        async with site(scope, port=port, **settings) as portal:
+            yield origin, portal
+
+
+async def activate(control):
+    """Chromium can lose a mouse click on a frame of another site that has just loaded."""
+    await control.dispatch_event("click")
+
+
+async def add_endpoint(page):
+    await activate(page.get_by_role("link", name="Add an endpoint"))
+    await page.get_by_label("URL").fill(URL)
+    await activate(page.get_by_role("button", name="Add endpoint"))
+    await expect(page.get_by_role("status")).to_contain_text("The endpoint was added")
+
+
+async def test_it_works_in_an_iframe_while_third_party_cookies_are_blocked(chromium, acme, tmp_path):
+    async with application(acme, tmp_path) as (origin, portal), tab(chromium) as page:
+        await page.goto(f"{origin}/frame")
+        frame = page.frame_locator("iframe")
+        await add_endpoint(frame)
+
+        await page.evaluate("document.body.innerHTML += ''")  # renders the iframe again, with its used link
+        await expect(frame.get_by_role("heading", name="Endpoints")).to_be_visible()
+
+        await portal.portal.sessions.revoke("acme", actor="test")
+        await activate(frame.get_by_role("link", name="Topics"))
+        await expect(frame.get_by_role("heading", name="Your session has ended")).to_be_visible()
+        await activate(frame.get_by_role("link", name="Back to Parcelry"))
+        await expect(page).to_have_url(f"{origin}/back")
+
+
+async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromium, acme, tmp_path):
+    """This also shows that third-party cookies are blocked in these windows, as in any private one of Chromium."""
+    async with application(acme, tmp_path, directives=UNPARTITIONED) as (origin, _), tab(chromium) as page:
+        await page.goto(f"{origin}/frame")
+        async with page.context.expect_page() as opened:
+            await activate(page.frame_locator("iframe").get_by_role("link", name="Open your webhooks"))
+        async with await opened.value as window:
+            await add_endpoint(window)
+
+
+@pytest.mark.parametrize("target", ["", "/"], ids=["passed on", "removed"])
+async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_back(
+    chromium, acme, connection, tmp_path, target
+):
+    async with application(acme, tmp_path, target=target) as (origin, _), tab(chromium) as page:
+        await page.goto(f"{origin}/back")
+        await page.evaluate("location.href = '/redirect'")
+        await add_endpoint(page)
+        await page.wait_for_load_state()
+        assert "/relay/s/" in page.url
+        assert await page.evaluate("document.querySelector('.brand img').naturalWidth") > 0
+
+        await connection.execute("UPDATE outbox.portal_session SET expires_at = now()")
+        await page.get_by_role("link", name="Topics").click()
+        await expect(page).to_have_url(f"{origin}/back")
+
+
+async def test_two_tenants_are_open_in_one_browser_and_a_link_works_in_one_browser_only(chromium, acme, history):
+    link = await history.link()
+    async with tab(chromium) as page, tab(chromium) as stranger:
+        await stranger.goto(link)  # a preview that runs scripts
+        await expect(stranger.get_by_role("button", name="Continue")).to_be_visible()
+        await enter(page, link)
+        second = await page.context.new_page()
+        await enter(second, await history.link("globex"))
+        await added(acme, description="Added later")
+        await page.reload()
+        await expect(page.get_by_role("link", name="Added later")).to_be_visible()
+        await expect(second.get_by_role("heading", name="Get your first webhook")).to_be_visible()
+
+        await stranger.get_by_role("button", name="Continue").click()
+        await expect(stranger.get_by_role("heading", name="This link is no longer valid")).to_be_visible()

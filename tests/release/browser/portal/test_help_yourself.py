@@ -1,0 +1,175 @@
+"""`make browser`: what a customer does without help, in the portal of a real replica."""
+
+import asyncio
+import json
+import re
+import subprocess
+
+import pytest
+from aiohttp import web
+from playwright.async_api import expect
+from standardwebhooks import Webhook
+
+from relay.operator.portal import PortalSessions
+from tests.integration.portal.site import KEYS, policy
+from tests.integration.tenants.conftest import added, rows
+from tests.release.browser.portal.conftest import enter, tab
+from tests.support.endpoints import SECTION
+from tests.support.ports import free_port
+from tests.support.receiver import accept
+from tests.support.replica import SECRET
+
+INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
+
+
+@pytest.fixture
+async def page(chromium, installation, acme):
+    """The first page of acme's portal. An event fails for good at its second attempt."""
+    port = free_port()
+    url = f"http://127.0.0.1:{port}"
+    retry = {**SECTION["retry"], "max_attempts": 2}
+    installation.configure({}, endpoints={**SECTION, "retry": retry}, portal={"url": url, "port": port})
+    await installation.start()
+    link = await PortalSessions(acme.database, policy(url=url), KEYS).link("acme")
+    async with tab(chromium) as found:
+        await enter(found, link.url)
+        yield found
+
+
+async def follow(page, name):
+    async with page.expect_navigation():
+        await page.get_by_role("link", name=name, exact=True).first.click()
+
+
+async def press(page, name):
+    async with page.expect_navigation():
+        await page.get_by_role("button", name=name, exact=True).click()
+
+
+async def insert(connection, key, entity="order-1", topic="order.paid", total=100):
+    await connection.execute(INSERT, (topic, entity, key, json.dumps({"total": total})))
+
+
+async def settled(connection, **statuses):
+    """Waits until the events with these keys have these statuses."""
+    while (
+        not dict(await rows(connection, "SELECT idempotency_key, status FROM outbox.job")).items() >= statuses.items()
+    ):
+        await connection.execute("SELECT pg_sleep(0.02)")
+
+
+async def verified_by_node(snippet, secrets, arrival):
+    headers = json.dumps({name.lower(): value for name, value in arrival.headers.items()})
+    verdicts = f"{json.dumps(secrets)}.map((each) => verified(each, {headers}, Buffer.from({list(arrival.body)})))"
+    script = f"{snippet}\nconsole.log(JSON.stringify({verdicts}))"
+    node = await asyncio.create_subprocess_exec("node", "--input-type=module", "-e", script, stdout=subprocess.PIPE)
+    return json.loads((await node.communicate())[0])
+
+
+async def refuse(_):
+    return web.Response(status=422, text="<b>unknown customer</b>")
+
+
+async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver, connection):
+    await follow(page, "Browse the topics")
+    await expect(page.get_by_role("group", name="Example of order.paid")).to_contain_text('"order_id": 42')
+    await follow(page, "Endpoints")
+    await follow(page, "Add an endpoint")
+    await page.get_by_label("URL").fill(receiver.url())
+    await page.get_by_label("All topics").uncheck()
+    await page.get_by_label("order.paid").check()
+    await page.get_by_label("Filter").fill('{"path": "$.total", "gte": 100}')
+    await press(page, "Add endpoint")
+
+    await expect(page.locator("#secret")).to_be_hidden()
+    await page.get_by_text("Show the secret").click()
+    first = await page.locator("#secret").inner_text()
+    await expect(page.get_by_role("group", name="Python")).to_contain_text("def verified")
+    snippet = await page.get_by_label("Node.js").text_content()
+    await page.get_by_text("Rotate…").click()
+    await press(page, "Rotate secret")
+    second = await page.locator("#secret").text_content()
+    assert first != second
+
+    receiver.answer = refuse
+    await follow(page, "Test")
+    await press(page, "Send test event")
+    await expect(page.get_by_role("status")).to_contain_text("The test event failed: 422")
+    await expect(page.get_by_role("group", name="Body of the response")).to_have_text("<b>unknown customer</b>")
+    receiver.answer = accept
+
+    await press(page, "Pause")
+    await insert(connection, "small", total=5)
+    await insert(connection, "other", topic="invoice.sent")
+    await insert(connection, "large")
+    await page.reload()
+    await expect(page.locator("#why")).to_contain_text("its events wait until it is resumed")
+    assert len(receiver.arrivals) == 1
+    await press(page, "Resume")
+    await settled(connection, small="discarded", other="discarded", large="done")
+    assert receiver.arrivals[-1].key == "large"
+    for secret in (first, second):
+        assert Webhook(secret).verify(receiver.arrivals[-1].body, dict(receiver.arrivals[-1].headers)) == {"total": 100}
+
+    assert await verified_by_node(snippet, [first, second, SECRET], receiver.arrivals[-1]) == [True, True, False]
+
+    await connection.execute("UPDATE outbox.endpoint SET state = 'disabled', state_by = 'relay'")
+    await follow(page, "Overview")
+    await press(page, "Enable")
+    await expect(page.get_by_role("heading", level=1)).to_contain_text("Active")
+    await follow(page, "Settings")
+    await follow(page, "Delete…")
+    await press(page, "Delete endpoint")
+    await expect(page.get_by_role("heading", name="Get your first webhook")).to_be_visible()
+
+
+async def test_find_an_event_see_what_it_waits_behind_skip_that_and_resend(page, acme, receiver, connection):
+    await added(acme, receiver.url(), description="ERP", on_dead="block")
+    receiver.answer = refuse
+    await insert(connection, "paid")
+    await insert(connection, "shipped", topic="order.shipped")
+    await settled(connection, paid="dead", shipped="blocked")
+    receiver.answer = accept
+
+    await page.reload()
+    await follow(page, "ERP")
+    waits = page.get_by_role("table", name="Entities that wait")
+    await expect(waits).to_contain_text(re.compile(r"order-1\s+order.paid.*1\s+when it is resent", re.DOTALL))
+    await follow(page, "Events")
+    await page.get_by_label("Topic").select_option("order.shipped")
+    await page.get_by_label("Entity").fill("order-1")
+    await page.get_by_label("Key").fill("shipped")
+    await page.get_by_label("From").fill("2020-01-01T00:00")
+    await press(page, "Search")
+    await expect(page.get_by_role("rowheader")).to_have_text(["order.shipped"])
+    await follow(page, "order.shipped")
+    await follow(page, "an earlier event of order-1")
+    await expect(page.get_by_role("group", name="Text of the payload")).to_contain_text('"total": 100')
+    await expect(page.get_by_role("group", name="Response")).to_have_text(["<b>unknown customer</b>"] * 2)
+
+    await follow(page, "Skip…")
+    await press(page, "Skip event")
+    await settled(connection, paid="discarded", shipped="done")
+    await follow(page, "Events")
+    await follow(page, "order.shipped")
+    await press(page, "Resend")
+    assert [each.key for each in await receiver.wait_for(4)] == ["paid", "paid", "shipped", "shipped"]
+
+
+async def test_resend_all_that_failed_since_a_time_in_order(page, acme, receiver, connection):
+    await added(acme, receiver.url(), description="ERP")
+    receiver.answer = refuse
+    for key in ("old", "a", "b", "c"):
+        await insert(connection, key)
+    await settled(connection, old="dead", a="dead", b="dead", c="dead")
+    await connection.execute("UPDATE outbox.job SET finished_at = now() - interval '2 d' WHERE idempotency_key = 'old'")
+    receiver.answer = accept
+    receiver.arrivals.clear()
+
+    await page.reload()
+    await follow(page, "ERP")
+    await follow(page, "Resend")
+    await press(page, "Resend failed events")
+    await expect(page.get_by_role("status")).to_contain_text("3 events will be sent again")
+    await settled(connection, old="dead", a="done", b="done", c="done")
+    assert [each.key for each in receiver.arrivals] == ["a", "b", "c"]
