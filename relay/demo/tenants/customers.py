@@ -25,6 +25,8 @@ async def receiving(secrets: Mapping[str, str], tally: Tally) -> AsyncIterator[s
         body = await reader.readexactly(int(headers["Content-Length"]))
         verified = check_signature(headers, body, [secret_bytes(secrets[customer])], time.time()) == VALID
         sent = {name.lower(): value for name, value in headers.items()}
+        if "relay-test" in sent:  # from the portal, so the shop has not committed it
+            return DOWN if tally.outage else ACCEPTED
         return ACCEPTED if tally.arrive(customer, sent, verified=verified, now_s=time.time()) else DOWN
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import psycopg
 
 from relay.demo.fleet import Fleet, new_secret, secret_variable
+from relay.demo.tenants import portal
 from relay.demo.tenants import view as drawing
 from relay.demo.tenants.customers import receiving
 from relay.demo.tenants.report import CATALOGUE, CUSTOMERS, UNLUCKY, Summary, Tally
@@ -39,7 +40,8 @@ class Story:
     async def run(self) -> Summary:
         """Runs the demo and returns its summary."""
         dsn = self.postgres.create_database("demo")
-        fleet = Fleet(self.sandbox, dsn, **{KEY_VARIABLE: secrets.token_hex(32)})
+        variables = {KEY_VARIABLE: secrets.token_hex(32)}
+        fleet = Fleet(self.sandbox, dsn, **variables)
         signing_secrets = {customer: new_secret() for customer in CUSTOMERS}
         await fleet.start_receiver(configuration)
         fleet.command("migrate")
@@ -47,11 +49,14 @@ class Story:
         async with (
             receiving(signing_secrets, self.tally) as url,
             await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
+            portal.opened(self.sandbox.path / "relay.yaml", variables, UNLUCKY) as link,
         ):
             await fleet.start_replicas(connection, "replica-1", "replica-2")
             shop = Shop(connection, self.tally)
             await shop.open(url, signing_secrets)
             self.view.note(f"{counted(len(CUSTOMERS), 'customer')} have an endpoint, each with its own secret")
+            # A live table would redraw the link, which could then not be selected.
+            print(f"the portal of {UNLUCKY}, until the demo ends (--seconds 600 gives you time):\n{link}", flush=True)
             await self._play(fleet, shop)
             await fleet.stop_replicas()
         return self.tally.summary()
@@ -97,7 +102,10 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
         "defaults": {"retry": {"base_s": 0.2, "cap_s": 1}},
         "endpoints": {
             "keys": [{"env": KEY_VARIABLE}],
-            "topics": {name: {} for name in CATALOGUE},
+            "topics": {
+                name: {"description": f"An order was {name.removeprefix('order.')}.", "example": {"order_id": 42}}
+                for name in CATALOGUE
+            },
             "egress": ["127.0.0.1/32"],
             "insecure_http": True,
             "retry": {"max_attempts": 1000, "base_s": 0.2, "cap_s": 1},

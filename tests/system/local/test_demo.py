@@ -59,6 +59,7 @@ def test_the_demo_with_tenants_leaks_nothing_and_catches_up_in_order(folder: Pat
     with start(folder, "--tenants", "--seconds", "5", "--json") as demo:
         output, _ = demo.communicate()
     assert demo.returncode == 0, output
+    assert any(line.startswith("http://127.0.0.1:") and "/open#" in line for line in output.splitlines())
     summary = json.loads(output.splitlines()[-1])
     assert [summary[key] for key in ("lost", "leaked", "unverified", "inversions", "held_up")] == [0] * 5
     assert summary["delivered"] == summary["committed"] > summary["caught_up"] > 0

@@ -1,0 +1,33 @@
+"""Serves the portal in the demo's own process, on a port that the system chooses."""
+
+import contextlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from starlette.types import Receive, Scope, Send
+
+from relay.config import load
+from relay.database.connection.pool import Database
+from relay.errors import RelayError
+from relay.web.portal.app import Portal
+from relay.web.server import serve_portal
+
+
+@contextlib.asynccontextmanager
+async def opened(config: Path, variables: dict[str, str], tenant: str) -> AsyncIterator[str]:
+    """Yields a link for `tenant`. `variables` are those to which the section `endpoints` of `config` refers."""
+
+    async def application(scope: Scope, receive: Receive, send: Send) -> None:
+        await portal.application(scope, receive, send)
+
+    # The portal needs its address, so it is made after the server has a port.
+    async with serve_portal(application, host="127.0.0.1", port=0, connections=100, request_s=60) as port:
+        section = {"URL": f"http://127.0.0.1:{port}", "NAME": "Demo shop", "LINK_S": "1h"}
+        settings = load(config, variables | {f"RELAY_PORTAL_{key}": value for key, value in section.items()})
+        policy, endpoints = settings.resolved_portal(), settings.resolved_endpoints()
+        if policy is None or endpoints is None:
+            raise RelayError("the demo's configuration has no section endpoints")
+        async with Database(settings.database.current_dsn, name="relay portal", pool_size=2) as database:
+            portal = Portal(database, policy, endpoints)
+            await database.wait(60)
+            yield (await portal.sessions.link(tenant, label=tenant)).url
