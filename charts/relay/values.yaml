@@ -207,6 +207,48 @@ httpRoute:
   # -- Annotations of the HTTPRoute.
   annotations: {}
 
+portal:
+  # -- Whether the customers' portal runs, in pods of its own (docs/produce/portal.md). It needs `config.portal.url` and `config.endpoints`.
+  enabled: false
+  # -- Number of the portal's pods.
+  replicaCount: 2
+  # -- Port in these pods, which serves nothing else.
+  port: 8081
+  # -- Resources of such a pod.
+  resources:
+    requests:
+      cpu: 50m
+      memory: 128Mi
+    limits:
+      cpu: "1"
+      memory: 384Mi
+  service:
+    # -- Type of the portal's Service.
+    type: ClusterIP
+    # -- Port of that Service.
+    port: 8081
+    # -- Annotations of that Service.
+    annotations: {}
+  ingress:
+    # -- Whether an Ingress leads to the portal, at the host and path of `config.portal.url`. It cannot reach `/admin` or `/metrics`.
+    enabled: false
+    # -- Class of the Ingress. Empty: the cluster's default.
+    className: ""
+    # -- Secret with the certificate for that host. Empty: TLS ends before the Ingress.
+    tlsSecret: ""
+    # -- Annotations of the Ingress.
+    annotations: {}
+  httpRoute:
+    # -- Whether an HTTPRoute of the Gateway API leads to the portal, at the same host and path.
+    enabled: false
+    # -- Gateways that serve the route, as in an HTTPRoute.
+    parentRefs: []
+    # -- Annotations of the HTTPRoute.
+    annotations: {}
+  networkPolicy:
+    # -- Who may connect to `portal.port` if `networkPolicy.enabled` is set, as in a policy's `from`. Empty: everybody.
+    from: []
+
 podDisruptionBudget:
   # -- Whether a PodDisruptionBudget limits how many pods a node drain stops at once.
   enabled: true

@@ -170,6 +170,25 @@ MATRIX: dict[str, Values] = {
         },
         "httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}], "hostnames": ["relay.example"]},
     },
+    "portal": DATABASE
+    | {
+        "destinations": {"billing": BILLING},
+        "config": {
+            "web": {"admin_token": {"secretKeyRef": {"name": "relay-admin", "key": "token"}}},
+            "endpoints": {"keys": [{"secretKeyRef": {"name": "relay-keys", "key": "first"}}], "topics": {"a.b": {}}},
+            "portal": {
+                "url": "https://app.example/webhooks/",
+                "logo_file": {"configMapKeyRef": {"name": "company", "key": "logo.svg"}},
+            },
+        },
+        "networkPolicy": {"enabled": True},
+        "portal": {
+            "enabled": True,
+            "ingress": {"enabled": True, "className": "nginx", "tlsSecret": "app-tls"},
+            "httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]},
+            "networkPolicy": {"from": [{"namespaceSelector": {"matchLabels": {"role": "ingress"}}}]},
+        },
+    },
     "other containers and objects": DATABASE
     | {
         "destinations": {"billing": BILLING},

@@ -27,7 +27,8 @@ def test_every_pod_reads_its_configuration(row: str, tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX[row])
     for number, owner in enumerate(specs(rendered)):
         settings = settings_of(rendered, owner, tmp_path / str(number), CONTENT)
-        assert {each.name for each in settings.resolved_destinations()} == set(MATRIX[row].get("destinations", {}))
+        destinations = {} if owner == "Deployment relay-portal" else MATRIX[row].get("destinations", {})
+        assert {each.name for each in settings.resolved_destinations()} == set(destinations)
 
 
 @pytest.mark.parametrize("row", MATRIX)

@@ -15,7 +15,8 @@ from tests.support.pages import snippet, text
 
 PAGE = "docs/deploy/kubernetes.md"
 VALUES = "docs/deploy/chart-examples.md"
-EXAMPLES = [(page, name) for page in (PAGE, VALUES) for name in re.findall(r"<!-- test: (values \w+) -->", text(page))]
+PAGES = (PAGE, VALUES, "docs/produce/portal.md")
+EXAMPLES = [(page, name) for page in PAGES for name in re.findall(r"<!-- test: (values \w+) -->", text(page))]
 
 
 @pytest.mark.parametrize(("page", "example"), EXAMPLES)

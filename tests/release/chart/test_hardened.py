@@ -72,7 +72,8 @@ def test_only_the_owners_dsn_is_a_secret_in_the_environment() -> None:
 
 @pytest.mark.parametrize("row", MATRIX)
 def test_selectors_match_the_replicas_and_nothing_else(row: str) -> None:
-    rendered = Helm4().render(MATRIX[row])
+    # test_portal.py checks the portal's selectors.
+    rendered = [each for each in Helm4().render(MATRIX[row]) if each["metadata"]["name"] != "relay-portal"]
     deployment = next(each for each in rendered if each["kind"] == "Deployment")
     selector = deployment["spec"]["selector"]["matchLabels"]
     assert selector.items() <= deployment["spec"]["template"]["metadata"]["labels"].items()

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from tests.release.chart.helm import CHART, Engine
-from tests.release.chart.matrix import BACKLOG, DATABASE
+from tests.release.chart.matrix import BACKLOG, DATABASE, MATRIX
 from tests.release.chart.pod import one
 
 RELEASED = Path(__file__).with_name("values-c051702.yaml")
@@ -45,6 +45,16 @@ def test_keda_scales_by_the_percentage_too(engine: Engine):
     rendered = engine.render(DATABASE | {"autoscaling": {"enabled": True, PERCENT: 55, "keda": {"enabled": True}}})
     [_, cpu] = one(rendered, "ScaledObject", "relay")["spec"]["triggers"]
     assert cpu == {"type": "cpu", "metricType": "Utilization", "metadata": {"value": "55"}}
+
+
+def test_an_upgrade_that_reuses_the_released_defaults_can_turn_the_portal_on(engine: Engine, tmp_path: Path):
+    chart = shutil.copytree(CHART, tmp_path / "relay")
+    shutil.copy(RELEASED, chart / "values.yaml")
+    old, new = engine.render(MATRIX["portal"], chart), engine.render(MATRIX["portal"])
+    for kind in ("Service", "Ingress", "HTTPRoute", "NetworkPolicy"):
+        assert one(old, kind, "relay-portal") == one(new, kind, "relay-portal")
+    old, new = (one(each, "Deployment", "relay-portal")["spec"] for each in (old, new))
+    assert (old["replicas"], old["template"]) == (new["replicas"], new["template"])
 
 
 def test_an_upgrade_that_reuses_the_released_defaults_renders(engine: Engine, tmp_path: Path):

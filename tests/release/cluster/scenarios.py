@@ -1,7 +1,7 @@
 """The order of the steps. Each step leaves a release that serves `billing`."""
 
 from tests.release.cluster.installation import Installation
-from tests.release.cluster.steps import examples, failures, life_cycle, pods
+from tests.release.cluster.steps import examples, failures, life_cycle, pods, portal
 
 
 async def quick(installation: Installation) -> None:
@@ -33,6 +33,7 @@ async def whole(installation: Installation, commit: str) -> None:
             failures.upgrade_without_a_secret,
             failures.upgrade_whose_pods_do_not_start,
             examples.dashboard_metrics_and_trace,
+            portal.portal_beside_the_replicas,
             examples.sidecar,
             examples.token,
             examples.two_databases,

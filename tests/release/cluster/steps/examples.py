@@ -46,7 +46,7 @@ async def dashboard_metrics_and_trace(it: Installation) -> None:
         # Without a producer's trace, no job is sampled.
         sampler = {"name": "OTEL_TRACES_SAMPLER", "value": "parentbased_always_off"}
         variables = [endpoint | {"value": collector.endpoint}, sampler]
-        async with _upgraded(it, {"config": page.values("values admin")["config"], "extraEnv": variables}):
+        async with upgraded(it, {"config": page.values("values admin")["config"], "extraEnv": variables}):
             await it.query(TRACED.format(trace))
             await until("the collector has a span of the job", lambda: collector.named("deliver billing"))
             assert [link.trace_id for span in collector.named("deliver billing") for link in span.links] == [trace]
@@ -82,7 +82,7 @@ async def sidecar(it: Installation) -> None:
         "failureThreshold": 60,
     }
     await it.kubectl("create secret generic relay-proxy --from-literal=dsn=postgresql://relay:two@127.0.0.1/app")
-    async with _upgraded(it, {"database": {"existingSecret": "relay-proxy"}, "initContainers": [proxy]}):
+    async with upgraded(it, {"database": {"existingSecret": "relay-proxy"}, "initContainers": [proxy]}):
         await it.type("helm test")
 
 
@@ -95,7 +95,7 @@ async def token(it: Installation) -> None:
     await it.kubectl("create configmap rds --from-literal=ca.pem=unused")
     # The owner's Secret has a password of its own, which the token would replace.
     await it.query("GRANT outbox_owner TO relay")
-    async with _upgraded(it, example | {"database": {}, "migrate": {}}):
+    async with upgraded(it, example | {"database": {}, "migrate": {}}):
         await it.type("helm test")
     await it.query("REVOKE outbox_owner FROM relay")
 
@@ -126,7 +126,7 @@ async def two_databases(it: Installation) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _upgraded(it: Installation, values: dict[str, Any]) -> AsyncIterator[None]:
+async def upgraded(it: Installation, values: dict[str, Any]) -> AsyncIterator[None]:
     """Upgrades with these values on top. The next upgrade after the context is without them."""
     before = copy.deepcopy(it.values)
     it.values |= values

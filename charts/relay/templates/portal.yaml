@@ -1,0 +1,158 @@
+{{- if (.Values.portal).enabled }}
+{{- /* `helm upgrade --reuse-values` from a release without the portal lacks the defaults of values.yaml. */}}
+{{- $resources := dict "requests" (dict "cpu" "50m" "memory" "128Mi") "limits" (dict "cpu" "1" "memory" "384Mi") }}
+{{- $service := dict "type" "ClusterIP" "port" 8081 "annotations" dict }}
+{{- $portal := dict "replicaCount" 2 "port" 8081 "resources" $resources "service" $service "networkPolicy" dict }}
+{{- $portal = mergeOverwrite $portal (deepCopy .Values.portal) }}
+{{- $config := default dict .Values.config }}
+{{- $url := required "portal.enabled needs config.portal.url, the portal's address as browsers see it" ($config.portal).url | urlParse }}
+{{- $_ := required "portal.enabled needs config.endpoints" $config.endpoints }}
+{{- $path := $url.path | trimSuffix "/" | default "/" }}
+{{- $name := printf "%s-portal" (include "relay.fullname" .) }}
+{{- $component := dict "app.kubernetes.io/component" "portal" }}
+{{- $selector := merge (dict) $component (include "relay.selector" . | fromYaml) }}
+{{- /* These pods face the internet, so they mount neither the secrets of destinations nor the dashboard's tokens. */}}
+{{- $own := dict "config" (pick $config "database" "endpoints" "log" "portal" "replica" "defaults") "destinations" dict "resources" $portal.resources }}
+{{- $_ := set $own.config "defaults" (pick (default dict $config.defaults) "deadline_s") }}
+{{- $values := omit .Values "config" "destinations" "resources" }}
+{{- range $key, $value := $own }}{{ $_ := set $values $key $value }}{{ end }}
+{{- $root := dict "Values" $values "Chart" .Chart "Release" .Release }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component)) | nindent 2 }}
+data:
+  relay.yaml: | {{- include "relay.yaml" $root | nindent 4 }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component)) | nindent 2 }}
+spec:
+  replicas: {{ $portal.replicaCount | int }}
+  {{- if hasKey .Values "revisionHistoryLimit" }}
+  revisionHistoryLimit: {{ .Values.revisionHistoryLimit | int }}
+  {{- end }}
+  strategy: {{- toYaml .Values.strategy | nindent 4 }}
+  selector:
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "relay.podLabels" (dict "root" $ "component" "portal") | nindent 8 }}
+      {{- /* The portal reads its configuration only when it starts. */}}
+      annotations: {{- merge (dict "checksum/config" (include "relay.yaml" $root | sha256sum)) (default dict .Values.podAnnotations) | toYaml | nindent 8 }}
+    spec:
+      {{- include "relay.pod" (dict "root" $root "config" $name "serviceAccount" (include "relay.serviceAccount" .)) | nindent 6 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ merge (dict) . (dict "labelSelector" (dict "matchLabels" $selector)) | toYaml | indent 10 | trim }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.initContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        {{- $arguments := list "portal" "--host" .Values.web.host "--port" ($portal.port | int | toString) }}
+        - {{ include "relay.container" (dict "root" $root "name" "portal" "args" $arguments) | indent 10 | trim }}
+          ports:
+            - name: portal
+              containerPort: {{ $portal.port | int }}
+          {{- /* The page behind a link asks no database, so an outage of that restarts no pod. */}}
+          {{- range $probe := list "startupProbe" "livenessProbe" "readinessProbe" }}
+          {{ $probe }}:
+            httpGet:
+              path: /open
+              port: portal
+            {{- toYaml (get $.Values $probe) | nindent 12 }}
+          {{- end }}
+          lifecycle:
+            # Requests keep arriving until the proxies have learnt that the pod stops.
+            preStop:
+              exec:
+                command: [python, -c, "import time; time.sleep(5)"]
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component) "annotations" (deepCopy $portal.service.annotations)) | nindent 2 }}
+spec:
+  type: {{ $portal.service.type }}
+  selector: {{- toYaml $selector | nindent 4 }}
+  ports:
+    - name: portal
+      port: {{ $portal.service.port | int }}
+      targetPort: portal
+{{- if .Values.podDisruptionBudget.enabled }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component)) | nindent 2 }}
+spec:
+  maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+{{- end }}
+{{- with $portal.ingress }}
+{{- if .enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component) "annotations" (deepCopy (default dict .annotations))) | nindent 2 }}
+spec:
+  {{- with .className }}
+  ingressClassName: {{ . }}
+  {{- end }}
+  rules:
+    - host: {{ $url.hostname | lower }}
+      http:
+        paths:
+          - path: {{ $path }}
+            pathType: Prefix
+            backend:
+              service:
+                name: {{ $name }}
+                port:
+                  name: portal
+  {{- with .tlsSecret }}
+  tls:
+    - hosts: [{{ $url.hostname | lower }}]
+      secretName: {{ . }}
+  {{- end }}
+{{- end }}
+{{- end }}
+{{- with $portal.httpRoute }}
+{{- if .enabled }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component) "annotations" (deepCopy (default dict .annotations))) | nindent 2 }}
+spec:
+  parentRefs: {{- required "portal.httpRoute.enabled needs portal.httpRoute.parentRefs" (.parentRefs | default nil) | toYaml | nindent 4 }}
+  hostnames: [{{ $url.hostname | lower }}]
+  rules:
+    - matches:
+        - path:
+            type: PathPrefix
+            value: {{ $path }}
+      backendRefs:
+        - name: {{ $name }}
+          port: {{ $portal.service.port | int }}
+{{- end }}
+{{- end }}
+{{- if .Values.networkPolicy.enabled }}
+---
+# Policies add up: the release's own one lets these pods reach the database.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component)) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - port: {{ $portal.port | int }}
+      {{- with $portal.networkPolicy.from }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,56 @@
+"""The example of docs/produce/portal.md. The cluster has no ingress controller, so the Ingress's backend is asked."""
+
+import contextlib
+import re
+import secrets
+from collections.abc import AsyncIterator
+
+import httpx
+
+from tests.release.cluster import page
+from tests.release.cluster.installation import Installation
+from tests.release.cluster.steps.examples import upgraded
+from tests.release.cluster.terminal import PATIENCE_S
+
+
+async def portal_beside_the_replicas(it: Installation) -> None:
+    token, key = secrets.token_hex(24), secrets.token_hex(32)
+    await it.kubectl(f"create secret generic relay-endpoints --from-literal=token={token} --from-literal=key={key}")
+    example = page.values("values portal", "docs/produce/portal.md")
+    async with upgraded(it, {"config": example["config"], "portal": example["portal"]}):
+        await it.kubectl(f"rollout status deploy/relay-portal --timeout={PATIENCE_S}s")
+        [rule] = (await it.terminal.get("ingress/relay-portal"))["spec"]["rules"]
+        [path] = rule["http"]["paths"]
+        base, backend = path["path"], path["backend"]["service"]
+        async with (
+            _forwarded(it, "relay", "web") as api,
+            _forwarded(it, backend["name"], backend["port"]["name"]) as portal,
+        ):
+            bearer = {"Authorization": f"Bearer {token}"}
+            link = (await api.post("/admin/api/v1/tenants/acme/portal/link", headers=bearer)).json()["url"]
+            address, _, fragment = link.partition("#")
+            assert address == f"https://{rule['host']}{base}/open", address
+
+            # The client keeps no Secure cookie of plain HTTP, so they are passed by hand.
+            browser = {"Origin": f"https://{rule['host']}", "Cookie": "portal_probe=1"}
+            opened = await portal.post(f"{base}/open", data={"token": fragment}, headers=browser)
+            cookie = {"Cookie": opened.headers["set-cookie"].partition(";")[0]}
+            topics = await portal.get(opened.json()["home"] + "topics", headers=cookie)
+            assert "An order was paid." in topics.text, topics.text
+
+            for other in ("/metrics", "/admin/api/v1/topics"):
+                assert (await api.get(other, headers=bearer)).status_code == 200, other
+                for prefix in ("", base):
+                    assert (await portal.get(prefix + other, headers=bearer)).status_code == 404, prefix + other
+
+
+@contextlib.asynccontextmanager
+async def _forwarded(it: Installation, service: str, port: str) -> AsyncIterator[httpx.AsyncClient]:
+    """Yields a client of a Service's port, through any free local port."""
+    async with it.terminal.started(f"kubectl --namespace outbox port-forward service/{service} :{port}") as forward:
+        assert forward.stdout is not None
+        said = (await forward.stdout.readline()).decode()
+        address = re.search(r"127\.0\.0\.1:\d+", said)
+        assert address, said
+        async with httpx.AsyncClient(base_url=f"http://{address[0]}", trust_env=False, timeout=60) as client:
+            yield client
