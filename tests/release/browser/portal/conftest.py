@@ -44,12 +44,10 @@ expect.set_options(timeout=30_000)
 
 
 @contextlib.asynccontextmanager
-async def tab(chromium: Browser, *, phone: bool = False, dark: bool = False) -> AsyncIterator[Page]:
+async def tab(chromium: Browser) -> AsyncIterator[Page]:
     """Opens a window. A script's error, or anything that the Content-Security-Policy blocks, fails the test."""
     async with await chromium.new_context(
-        viewport={"width": 375, "height": 700} if phone else {"width": 1280, "height": 800},
-        is_mobile=phone,
-        color_scheme="dark" if dark else "light",
+        viewport={"width": 1280, "height": 800},
         reduced_motion="reduce",
     ) as context:
         page, faults = await context.new_page(), []

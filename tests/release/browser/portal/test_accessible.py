@@ -9,21 +9,34 @@ from tests.release.browser.axe import violations
 from tests.release.browser.portal.conftest import enter, tab
 
 OVERFLOW = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
+# The markup is the same in each scheme and width, so the second run needs only the rules that read styles.
+STYLE_VIOLATIONS = """axe.run({runOnly: ["color-contrast", "link-in-text-block", "scrollable-region-focusable"]})
+    .then((found) => found.violations.map((each) => [each.id, each.nodes.map((node) => node.html)]))"""
 
 
-@pytest.mark.parametrize("phone", [False, True], ids=["light desktop", "dark phone"])
-async def test_no_page_has_a_finding_of_axe_or_is_wider_than_the_window(chromium, history, rules, phone):
+async def show_as(page, scheme, width):
+    await page.emulate_media(color_scheme=scheme)
+    await page.set_viewport_size({"width": width, "height": 800})
+    while not await page.evaluate(f"matchMedia('(width: {width}px) and (prefers-color-scheme: {scheme})').matches"):
+        await page.evaluate("new Promise(requestAnimationFrame)")
+
+
+@pytest.mark.timeout(300)
+async def test_no_page_has_a_finding_of_axe_or_is_wider_than_the_window(chromium, history, rules):
     paths = [each.path for each in history.site.portal.pages if each.method == "GET"]
     paths = [
         each.replace("/events/{event}", event(history.blocking)).format(endpoint=history.endpoint) for each in paths
     ]
-    async with tab(chromium, phone=phone, dark=phone) as page:
+    async with tab(chromium) as page:
         empty = await enter(page, await history.link("globex"))
         home = await enter(page, await history.link())
         for url in (f"{empty}/", *(home + path for path in paths), f"{home}/missing"):
             await page.goto(url)
+            await show_as(page, "light", 1280)
             await page.evaluate("for (const each of document.querySelectorAll('details')) each.open = true")
             assert await violations(page, rules) == [], url
+            await show_as(page, "dark", 375)
+            assert await page.evaluate(STYLE_VIOLATIONS) == [], url
             assert await page.evaluate(OVERFLOW) == 0, url
 
 

@@ -80,11 +80,9 @@ async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromi
             await add_endpoint(window)
 
 
-@pytest.mark.parametrize("target", ["", "/"], ids=["passed on", "removed"])
-async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_back(
-    chromium, acme, connection, tmp_path, target
-):
-    async with application(acme, tmp_path, target=target) as (origin, _), tab(chromium) as page:
+async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_back(chromium, acme, connection, tmp_path):
+    """This proxy removes the path. Those of the iframes pass it on."""
+    async with application(acme, tmp_path, target="/") as (origin, _), tab(chromium) as page:
         await page.goto(f"{origin}/back")
         await page.evaluate("location.href = '/redirect'")
         await add_endpoint(page)
