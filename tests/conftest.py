@@ -115,6 +115,14 @@ def migrated(postgres: Postgres, template: str) -> str:
 
 
 @pytest.fixture(scope="session")
+async def with_indexes(postgres: Postgres, template: str) -> str:
+    """The DSN of the database that the tests of tenants share, so that the indexes for endpoints are built once."""
+    dsn = postgres.create_database("of_tenants", template=template)
+    await migrate(dsn, endpoints=True)
+    return dsn
+
+
+@pytest.fixture(scope="session")
 def _pooler(sandbox: Sandbox, migrated: str) -> Iterator[str | None]:
     if not POOLER:
         yield None

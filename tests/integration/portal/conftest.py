@@ -13,8 +13,8 @@ from tests.integration.tenants.policy import POLICY
 
 
 @pytest.fixture(scope="module")
-async def _scope(migrated: str) -> AsyncIterator[Scope]:
-    dsn = psycopg.conninfo.make_conninfo(migrated, options="-c role=outbox_relay")
+async def _scope(with_indexes: str) -> AsyncIterator[Scope]:
+    dsn = psycopg.conninfo.make_conninfo(with_indexes, options="-c role=outbox_relay")
     async with Database(dsn, name="test") as connections:
         yield Scope(connections, POLICY, "acme", "Ada")
 

@@ -11,7 +11,6 @@ import pytest
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.operator.endpoints import changes
 from relay.operator.endpoints.catalogue import sync_catalogue
@@ -19,7 +18,6 @@ from relay.operator.endpoints.scope import Scope
 from tests.conftest import EMPTY, Connection
 from tests.integration.tenants.policy import POLICY
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
-from tests.support.postgres import Postgres
 from tests.support.replica import Installation
 
 # Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
@@ -29,17 +27,9 @@ DONE = {**DEAD, "status": "'done'", "locked_by": "'204'"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
 
 
-@pytest.fixture(scope="session")
-async def with_indexes(postgres: Postgres, template: str) -> str:
-    """The DSN of the database that only these tests share, so that the indexes for endpoints are built once."""
-    dsn = postgres.create_database("of_tenants", template=template)
-    await migrate(dsn, endpoints=True)
-    return dsn
-
-
 @pytest.fixture
 async def database(with_indexes: str) -> str:
-    """That database, emptied, with the catalogue."""
+    """The database with the indexes for endpoints, emptied, with the catalogue."""
     async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
         await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
     async with Database(with_indexes, name="test", pool_size=1) as connections:

@@ -2,7 +2,6 @@
 
 import contextlib
 
-import pytest
 from aiohttp import web
 from playwright.async_api import expect
 
