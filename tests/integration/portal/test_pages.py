@@ -115,6 +115,7 @@ async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, 
         "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, trace_id)"
         " SELECT j.id, c.n, 1, 'pod-0badcafe', c.class, 'the lease of replica 10.1.2.3', 1, repeat('ab', 16)"
         "   FROM outbox.job j, unnest('{connect,tls,internal,lease_expired}'::text[]) WITH ORDINALITY c (class, n);"
+        "UPDATE outbox.job SET idempotency_key = 'key';"  # a part of a UUID can spell a word
         "UPDATE outbox.endpoint SET failing_since = now(), failing_why = 'the lease of replica 10.1.2.3'"
     )
     paths = [page.path.format(endpoint=name, event="") for page in portal.portal.pages if page.method == "GET"]

@@ -33,10 +33,10 @@ async def whole(installation: Installation, commit: str) -> None:
             failures.upgrade_without_a_secret,
             failures.upgrade_whose_pods_do_not_start,
             examples.dashboard_metrics_and_trace,
-            portal.portal_beside_the_replicas,
             examples.sidecar,
             examples.token,
             examples.two_databases,
             failures.uninstall_and_install_again,
+            portal.portal_beside_the_replicas,  # last, since it leaves endpoints enabled in the database
         ):
             await installation.take(step)

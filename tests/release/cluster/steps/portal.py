@@ -16,6 +16,7 @@ from tests.release.cluster.terminal import PATIENCE_S
 async def portal_beside_the_replicas(it: Installation) -> None:
     token, key = secrets.token_hex(24), secrets.token_hex(32)
     await it.kubectl(f"create secret generic relay-endpoints --from-literal=token={token} --from-literal=key={key}")
+    await it.query("CREATE ROLE outbox_endpoints NOLOGIN")  # the schema's owner may not create roles
     example = page.values("values portal", "docs/produce/portal.md")
     async with upgraded(it, {"config": example["config"], "portal": example["portal"]}):
         await it.kubectl(f"rollout status deploy/relay-portal --timeout={PATIENCE_S}s")
