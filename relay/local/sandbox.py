@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -42,15 +43,19 @@ class Sandbox:
 
     def __init__(self) -> None:
         self._children: dict[subprocess.Popen[bytes], signal.Signals] = {}
-        with _uninterrupted():
-            self.path = Path(tempfile.mkdtemp(prefix="outbox-relay-", dir=_temporary_folder()))
-            self.path.chmod(0o711)
-            self._guard = subprocess.Popen(
-                [sys.executable, "-I", "-S", str(Path(guard.__file__)), str(self.path)],
-                stdin=subprocess.PIPE,
-                start_new_session=True,
-                cwd="/",
-            )
+        with contextlib.ExitStack() as undo:
+            with _uninterrupted():
+                self.path = Path(tempfile.mkdtemp(prefix="outbox-relay-", dir=_temporary_folder()))
+                # A Ctrl-C that arrives before the guard has its own session ends the guard too.
+                undo.callback(shutil.rmtree, self.path, ignore_errors=True)
+                self.path.chmod(0o711)
+                self._guard = subprocess.Popen(
+                    [sys.executable, "-I", "-S", str(Path(guard.__file__)), str(self.path)],
+                    stdin=subprocess.PIPE,
+                    start_new_session=True,
+                    cwd="/",
+                )
+            undo.pop_all()
 
     def start(
         self,

@@ -102,6 +102,7 @@ async def test_a_thousand_destinations_are_registered_at_once(
         "not_configured": [],
         "left": [],
         "inherited": [],
+        "catalogue": False,
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other.77', '{}'), ('every.one', '{}')")
     found = await rows(connection, "SELECT topic, count(*), count(DISTINCT destination) FROM outbox.job GROUP BY 1")

@@ -270,7 +270,8 @@ async def trouble(
         await idle.execute("SELECT 1 FROM outbox.job")
         first = await web.scraped(
             lambda s: (
-                max(s.value("relay_breaker_state", destination="broken", reason=r) for r in ("open", "half_open")) > 0
+                "relay_backlog_due" in s.names  # the sampled gauges are missing until the first sample
+                and max(s.value("relay_breaker_state", destination="broken", reason=r) for r in ("open", "half_open"))
                 and s.value("relay_lanes_blocked", destination="refusing", reason="dead") == 1
                 and s.value("relay_vacuum_held_seconds") > 0
                 and s.value("relay_backlog_age_seconds", destination="slow") > 0
