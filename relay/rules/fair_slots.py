@@ -85,8 +85,9 @@ class FairSlots:
     `admit` has to follow each `give_back`, `record` and `forget` before the next `take`, or that could pass the lines.
     """
 
-    def __init__(self, size: int) -> None:
+    def __init__(self, size: int, *, rounds_at_once: int = 1) -> None:
         self.size = size
+        self._slots_a_round, self._round_s = rounds_at_once * SLOTS_A_ROUND, rounds_at_once * ROUND_S
         #: The slots that all destinations hold.
         self.held = 0
         #: The destinations that are in line.
@@ -101,7 +102,7 @@ class FairSlots:
         self._lines: dict[Standing, OrderedDict[Account, None]] = {
             standing: OrderedDict() for standing in ("answering", "untried", "faltering", "failing")
         }
-        self._round_left = SLOTS_A_ROUND
+        self._round_left = self._slots_a_round
         self._next_round_s = -math.inf
 
     @property
@@ -165,7 +166,7 @@ class FairSlots:
     def admit(self, now_s: float) -> list[Account]:
         """Gives free slots to the destinations in line, one to each, and returns these destinations."""
         if now_s >= self._next_round_s:
-            self._round_left, self._next_round_s = SLOTS_A_ROUND, now_s + ROUND_S
+            self._round_left, self._next_round_s = self._slots_a_round, now_s + self._round_s
         admitted = []
         while self.waiting and (standing := self._next_line()) is not None:
             line = self._lines[standing] = self._lines.pop(standing)

@@ -11,6 +11,9 @@ further slots meanwhile. Endpoints that fail have a second place, since their li
 
 from relay.rules.fair_slots import Account, FairSlots
 
+# The probes of a crowd become due together. At the same rate, larger rounds let them share more claims and settles.
+_ROUNDS_AT_ONCE = 10
+
 
 class _Tenant:
     __slots__ = ("behind", "held", "in_line")
@@ -27,7 +30,7 @@ class TenantSlots(FairSlots):
     """The rule above, for `size` slots and at most `limit` for each tenant."""
 
     def __init__(self, size: int, limit: int) -> None:
-        super().__init__(size)
+        super().__init__(size, rounds_at_once=_ROUNDS_AT_ONCE)
         self._limit = limit
         self._tenants: dict[str, _Tenant] = {}
         # The tenants of which an endpoint may be able to move up.
