@@ -36,6 +36,8 @@ class Sweeper:
 
     It reads `destinations` and `retention` in each step, since a reload may change them. While vacuum is held back,
     `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
+    It may leave out those that are younger than the given seconds.
+
     `endpoints` has the settings of all endpoints, if there are any.
     """
 
@@ -45,7 +47,7 @@ class Sweeper:
         destinations: Mapping[str, Destination],
         retention: Callable[[], RetentionSection],
         *,
-        from_mark: Callable[[], Awaitable[Listing | None]],
+        from_mark: Callable[[float], Awaitable[Listing | None]],
         wake: Callable[[str], None],
         on_reclaimed: Callable[[Sequence[Reclaimed]], None],
         rng: random.Random,
@@ -129,7 +131,8 @@ class Sweeper:
             self._wake(destination)
 
     async def _expired_leases(self) -> tuple[list[Token], float]:
-        if (listing := await self._from_mark()) is None:
+        # A job that is younger than a lease cannot have an expired one.
+        if (listing := await self._from_mark(self._store.lease_s)) is None:
             return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
         # No listing has the jobs of endpoints.
         if (self._endpoints or not listing.complete) and time.monotonic() >= self._next_pass_s:
@@ -147,7 +150,7 @@ class Sweeper:
             self._next_pass_s = time.monotonic() + _FULL_PASS_FACTOR * (time.monotonic() - began_s)
 
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
-        if (listing := await self._from_mark()) is None:
+        if (listing := await self._from_mark(0.0)) is None:
             return await self._store.repair_stranded(self._repaired_up_to, limit=_LANES_AT_ONCE)
         return await self._store.repair(unfinished.stranded(listing.jobs)[:_LANES_AT_ONCE]), ("", "")
 

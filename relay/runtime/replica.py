@@ -163,7 +163,7 @@ class Replica:
             self._store,
             self.destinations,
             self._retention,
-            from_mark=lambda: unfinished_since(database, self.sampler.mark),
+            from_mark=lambda age_s: unfinished_since(database, self.sampler.mark, older_than_s=age_s),
             wake=self._wake_destination,
             on_reclaimed=self._tally.reclaimed,
             rng=rng,

@@ -46,7 +46,8 @@ class Store:
         self.keep_done = keep_done
         self._replica = locked_by
         self._serials = itertools.count(1)
-        self._lease_s = float(lease_s)
+        #: How long a claim of this replica is valid.
+        self.lease_s = float(lease_s)
 
     async def claim(self, ranges: Sequence[Range], *, payload_bytes: int) -> Claimed:
         """Starts due jobs of `ranges`, up to each destination's free capacity and `payload_bytes` of payloads in all.
@@ -86,7 +87,7 @@ class Store:
         Also returns whether `claim` may find more. Raises one of CONFLICTS at the first conflict.
         """
         locked_by, sent_s = self._next_lease(), time.monotonic()
-        claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self._lease_s}
+        claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self.lease_s}
         [found] = await self._database.transact(("claim_few", claim))
         return rows.claimed_few(found, locked_by, sent_s, width=width)
 
@@ -94,7 +95,7 @@ class Store:
         """Executes claim.sql with a new lease, and tries again after a conflict."""
         for tries in range(1, _CLAIM_TRIES + 1):
             locked_by, sent_s = self._next_lease(), time.monotonic()
-            lease = {"locked_by": locked_by, "lease_s": self._lease_s, "payload_bytes": payload_bytes}
+            lease = {"locked_by": locked_by, "lease_s": self.lease_s, "payload_bytes": payload_bytes}
             try:
                 found = await execute(lease, narrow=tries > 2)
             except CONFLICTS:
@@ -129,7 +130,7 @@ class Store:
         """
         batch = sorted(settlements, key=lambda s: s.job.id)
         touched, locked_by = rows.lanes_of(batch), self._next_lease()
-        lease = {"locked_by": locked_by, "lease_s": self._lease_s}
+        lease = {"locked_by": locked_by, "lease_s": self.lease_s}
         lanes_touched = {**rows.lane_parameters(touched, settled=True), **lease}
         advance = [("settle_lanes", lanes_touched)] if touched else []
         if any(s.discard for s in batch):
@@ -165,7 +166,7 @@ class Store:
         Ids in neither set have a locked row, and can be tried again.
         """
         leases = rows.token_parameters(tokens)
-        [extended] = await self._database.transact(("renew", {**leases, "lease_s": self._lease_s}))
+        [extended] = await self._database.transact(("renew", {**leases, "lease_s": self.lease_s}))
         renewed = {id_ for (id_,) in extended}
         if len(renewed) == len(tokens):
             return renewed, set()
@@ -180,7 +181,7 @@ class Store:
         parameters = {"destinations": [each.name for each in destinations], "limit": limit}
         [found] = await self._database.transact(("expired_leases", parameters))
         if found == [(None, None, None)]:
-            return [], self._lease_s / 3
+            return [], self.lease_s / 3
         return [(id_, claims, locked_by) for id_, claims, locked_by in found], 0.0
 
     async def still_expired(self, ids: Sequence[int]) -> list[Token]:
@@ -190,7 +191,7 @@ class Store:
 
     async def reclaim(self, destinations: Sequence[Destination], expired: Collection[Token]) -> list[Reclaimed]:
         """Reclaims the jobs of these claims if their leases are still expired. Locked jobs are left as they are."""
-        policy = {**rows.policy_parameters(destinations), "lease_s": self._lease_s}
+        policy = {**rows.policy_parameters(destinations), "lease_s": self.lease_s}
 
         async def reclaim_some(some: Sequence[Token], *, patient: bool) -> list[Reclaimed]:
             async with self._database.transaction(patient=patient) as transaction:

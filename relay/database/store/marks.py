@@ -13,6 +13,7 @@ from relay.rules.times import EARLIEST
 
 #: A mark has the ids of at most so many unfinished jobs.
 MOST_UNFINISHED = 20_000
+_HIGHEST_ID = 2**63 - 1
 
 
 def stored(mark: Mark | None) -> object:
@@ -63,10 +64,17 @@ async def unfinished(transaction: Transaction, ids: Sequence[int], after: float)
     return Listing([Unfinished(*row) for row in found[:MOST_UNFINISHED]], complete=len(found) <= MOST_UNFINISHED)
 
 
-async def unfinished_since(database: Database, mark: Mark | None) -> Listing | None:
-    """Returns the unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes."""
+async def unfinished_since(database: Database, mark: Mark | None, *, older_than_s: float = 0.0) -> Listing | None:
+    """Returns the unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes.
+
+    Jobs that were committed in the last `older_than_s` seconds may be missing. A mark that is younger has the ids of
+    all others, which saves reading every job since.
+    """
     if mark is None or mark.ids is None:
         return None
     async with database.transaction() as transaction:
-        after = start(mark, await look(transaction))
-        return None if after is None else await unfinished(transaction, mark.ids, after)
+        now = await look(transaction)
+        if (after := start(mark, now)) is None:
+            return None
+        has_all = now.at_s - mark.at_s < older_than_s and len(mark.ids) < MOST_UNFINISHED
+        return await unfinished(transaction, mark.ids, _HIGHEST_ID if has_all else after)

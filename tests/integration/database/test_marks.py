@@ -26,7 +26,7 @@ from relay.pipeline.claim.fronts import Fronts
 from relay.rules import marks as rules
 from relay.telemetry.tally import Tally
 from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs, claim, dead, done, retry, webhook
+from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
 
 AN_HOUR_AGO = sql.SQL("now() - interval '1 h'")
 OPERATION = "INSERT INTO outbox.operation (actor, verb) VALUES ('test', 'redrive')"
@@ -86,7 +86,7 @@ def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
         store,
         {"a": webhook()},
         RetentionSection,
-        from_mark=lambda: marks.unfinished_since(pool, sampler.mark),
+        from_mark=lambda age_s: marks.unfinished_since(pool, sampler.mark, older_than_s=age_s),
         wake=lambda _name: None,
         on_reclaimed=lambda _jobs: None,
         rng=random.Random(1),
@@ -237,19 +237,31 @@ async def test_the_status_from_a_mark_is_that_from_the_indexes(
     assert timeless(marked) == timeless(await status(pool, 1))
 
 
-async def test_the_sweep_finds_expired_leases_and_stranded_lanes_from_a_mark(
-    sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize(
+    ("mark_age_s", "of_the_new"), [(0, "running"), (LEASE_S, "pending")], ids=["younger than a lease", "older"]
+)
+async def test_the_sweep_reads_the_jobs_since_a_mark_only_if_their_lease_can_have_expired(
+    sampler, pool, store, jobs, monkeypatch, mark_age_s, of_the_new
+):
     monkeypatch.setattr(sweep, "_EXPIRED_FOR_S", 0.0)
     old = await jobs.add()
     await sampler.step()
+    sampler.mark = replace(sampler.mark, at_s=sampler.mark.at_s - mark_age_s)
     new, live = await jobs.add_many(2)
     await claim(store)
     for id_ in (old, new):
         await jobs.change(id_, "locked_until = now() - interval '1 s'")
-    stranded = await jobs.add("e", status="blocked")
-    assert await marks.unfinished_since(pool, sampler.mark) is not None
     sweeper = sweeper_of(store, pool, sampler)
     await sweeper.reclaim()
-    await sweeper.repair_stranded()
-    assert await jobs.statuses(old, new, live, stranded) == ["pending", "pending", "running", "pending"]
+    assert await jobs.statuses(old, new, live) == ["pending", of_the_new, "running"]
+    await sampler.step()
+    await sweeper.reclaim()
+    assert await jobs.statuses(new, live) == ["pending", "running"]
+
+
+async def test_the_sweep_finds_a_stranded_lane_from_a_mark(sampler, pool, store, jobs):
+    await sampler.step()
+    stranded = await jobs.add("e", status="blocked")
+    assert await marks.unfinished_since(pool, sampler.mark) is not None
+    await sweeper_of(store, pool, sampler).repair_stranded()
+    assert await jobs.statuses(stranded) == ["pending"]

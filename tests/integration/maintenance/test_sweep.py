@@ -43,7 +43,7 @@ class Harness:
             rng=random.Random(1),
         )
 
-    async def _from_mark(self) -> None:
+    async def _from_mark(self, _age_s) -> None:
         """Vacuum is not held back."""
 
     def _on_reclaimed(self, reclaimed: Sequence[Reclaimed]) -> None:
