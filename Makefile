@@ -132,7 +132,7 @@ cluster: $(READY) ## follow docs/deploy/kubernetes.md under load on a throw-away
 		$(NAMED) $(if $(LOAD),--load '$(LOAD)')
 
 upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
-	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py
+	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py tests/release/upgrade/test_stored_endpoints.py
 
 producers: $(READY) ## run the code of docs/produce in every language (Debian: see .ci/run)
 	@$(BIN)/pytest tests/release/languages/test_producers.py

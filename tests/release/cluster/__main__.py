@@ -29,7 +29,7 @@ from tests.release.cluster.images import with_buildah, with_docker
 from tests.release.cluster.installation import Installation
 from tests.release.cluster.terminal import Terminal
 from tests.release.cluster.traffic import answer_slowly
-from tests.release.upgrade.checkout import RELEASES, installed
+from tests.release.upgrade.checkout import OLDER, installed
 from tests.support.pages import ROOT
 from tests.support.receiver import Receiver
 
@@ -70,7 +70,7 @@ def run(arguments: argparse.Namespace) -> tuple[Counter[str], str, bool]:
             print("KUBECONFIG of the environment is ignored; to use that cluster: make cluster KUBECONFIG=FILE")
     trees, scenario = {__version__: ROOT}, scenarios.quick
     if not arguments.quick:
-        commit = list(RELEASES)[-1]
+        commit = list(OLDER)[-1]
         trees[commit], scenario = installed(commit), partial(scenarios.whole, commit=commit)
     with contextlib.ExitStack() as stack:
         sandbox = stack.enter_context(Sandbox())

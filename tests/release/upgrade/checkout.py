@@ -7,9 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from relay.database.schema.migration import migrations
+from relay.local.sandbox import Sandbox
+from tests.support.replica import Installation
+
 ROOT = Path(__file__).parents[3]
 #: The commit of each release, and the number of its last migration.
-RELEASES = {"c051702": 9, "1bb7ded": 32, "09d82df": 42}
+RELEASES = {"c051702": 9, "1bb7ded": 32, "09d82df": 42, "5682305": 44}
+#: The releases whose database needs a migration.
+OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}
 
 
 def installed(commit: str) -> Path:
@@ -31,3 +37,11 @@ def installed(commit: str) -> Path:
         subprocess.run([sys.executable, "-m", "pip", *python, "install", *requirements], cwd=folder, check=True)
     (folder / ".ready").touch()
     return folder
+
+
+def installation_of(commit: str, sandbox: Sandbox, folder: Path, dsn: str) -> Installation:
+    """Returns an installation whose commands and replicas are those of a release."""
+    release = installed(commit)
+    old = Installation(sandbox, folder, dsn, python=str(release / ".venv" / "bin" / "python"))
+    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
+    return old

@@ -14,10 +14,9 @@ from psycopg import sql
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
 from tests.integration.schema.rows import column, connected, rows, value
-from tests.release.upgrade.checkout import RELEASES, installed
+from tests.release.upgrade.checkout import OLDER, installation_of
 from tests.stress.rollout.load import out_of_order
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
 
 STORED = {
     "job": "starts_with(topic, 'stored.')",
@@ -26,7 +25,7 @@ STORED = {
     "destination": "name = 'archive'",
 }
 # Schema 9 lets producers use every topic.
-TOPICS = {9: ["order.paid", "relay.switched"], 32: ["order.paid"], 42: ["order.paid"]}
+TOPICS = {9: ["order.paid", "relay.switched"]}
 INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES (%s, %s, %s, '{}')"
 
 
@@ -76,13 +75,11 @@ async def with_another_tool(dsn, schema):
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])
-@pytest.mark.parametrize(("commit", "schema"), RELEASES.items())
+@pytest.mark.parametrize(("commit", "schema"), OLDER.items())
 async def test_a_release_is_migrated_under_load(
     sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade
 ):
-    release = await asyncio.to_thread(installed, commit)
-    old = Installation(sandbox, tmp_path, new_database, python=str(release / ".venv" / "bin" / "python"))
-    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
+    old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database)
     old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
     assert (await old.command("migrate")).code == 0
 
@@ -98,7 +95,7 @@ async def test_a_release_is_migrated_under_load(
 
         assert (await old.command("sync")).code == 0
         replicas = await old.start_two()
-        producers = Producers(new_database, TOPICS[schema])
+        producers = Producers(new_database, TOPICS.get(schema, ["order.paid"]))
         async with asyncio.TaskGroup() as group:
             for name in range(3):
                 group.create_task(producers.produce(name))

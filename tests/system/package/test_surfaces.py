@@ -21,14 +21,13 @@ async def test_every_surface_of_every_release_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
     today = declared() | await observed(sandbox, postgres, tmp_path)
-    if any("relay endpoint " in entry for release in RELEASES for entry in release.entries):
-        today |= await of_endpoints(sandbox, postgres, tmp_path)
+    today |= await of_endpoints(sandbox, postgres, tmp_path)
     missing = [f"{release.name}: {entry}" for release in RELEASES for entry in release.missing(today)]
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 
 
 def test_the_first_releases_have_lists() -> None:
-    assert {"c051702", "1bb7ded", "09d82df"} <= {release.name for release in RELEASES}
+    assert {"c051702", "1bb7ded", "09d82df", "5682305"} <= {release.name for release in RELEASES}
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)

@@ -1,0 +1,42 @@
+"""Today's replica can use the endpoints that a release has encrypted.
+
+make upgrade
+"""
+
+import asyncio
+import json
+
+import pytest
+from standardwebhooks import Webhook
+
+from tests.integration.schema.rows import connected
+from tests.release.upgrade.checkout import RELEASES, installation_of
+from tests.support.endpoints import enable
+from tests.support.replica import Installation
+from tests.system.endpoints.tenants import insert
+
+FIRST_WITH_ENDPOINTS = 43
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("commit", [commit for commit, schema in RELEASES.items() if schema >= FIRST_WITH_ENDPOINTS])
+async def test_an_endpoint_keeps_its_url_its_headers_and_both_secrets(
+    sandbox, tmp_path, new_database, receiver, commit
+):
+    old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database)
+    await enable(old)
+    added = await old.command("endpoint", "add", "Zoë", receiver.url("/hook?k=1"), "--header", "X-Shop=7", "--json")
+    first = json.loads(added.output)
+    rotated = await old.command("endpoint", "rotate", first["endpoint"]["name"])
+    async with connected(new_database) as connection:
+        await insert(connection, "Zoë")
+
+    today = Installation(sandbox, tmp_path, new_database)
+    await enable(today)
+    await today.start()
+    [arrival] = await receiver.wait_for(1)
+    await today.close()
+
+    assert (arrival.target, arrival.headers["X-Shop"]) == ("/hook?k=1", "7")
+    for secret in (first["secret"], rotated.output.strip()):
+        assert Webhook(secret).verify(arrival.body, dict(arrival.headers)) == {"n": 0}
