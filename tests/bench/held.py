@@ -1,7 +1,9 @@
 """What an hour without vacuum costs, at 500 ordered jobs a second.
 
-`python -m tests.bench.held [--minutes 60] [--entities 20000]`. Two cases run side by side, each with a PostgreSQL, a
-replica, a producer and a receiver of its own: every job has a new entity, or one of the recurring entities at random.
+`python -m tests.bench.held [--minutes 60] [--entities 20000] [--only new]`. Two cases run side by side, each with a
+PostgreSQL, a replica, a producer and a receiver of its own: every job has a new entity, or one of the recurring
+entities at random. On two cores the second case takes CPU time from the first, which `--only` avoids.
+
 After a short window without it, a transaction takes a snapshot and keeps it. That time is divided into twelve windows,
 and the last one is compared with the first. An hour needs 20 GB of disk.
 
@@ -219,9 +221,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=60, help="for which the snapshot is held")
     parser.add_argument("--entities", type=int, default=20_000, help="how many entities recur")
+    parser.add_argument("--only", choices=["new", "recurring"], help="run one case alone")
     arguments = parser.parse_args()
     window_s = 60 * arguments.minutes / WINDOWS
-    cases = Case("new entities"), Case("recurring entities", arguments.entities)
+    both = {"new": Case("new entities"), "recurring": Case("recurring entities", arguments.entities)}
+    cases = [both[arguments.only]] if arguments.only else list(both.values())
     print(f"\n{RATE_PER_S} ordered jobs a second, {arguments.entities:,} recurring entities, windows of {window_s:g} s")
     print(f"The aim for new entities is a ratio of {AIM}. Window 0 has no snapshot yet.\n{_HEAD}", flush=True)
     with ProcessPoolExecutor(len(cases)) as pool:
