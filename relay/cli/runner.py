@@ -15,6 +15,7 @@ from typing import Any, Concatenate, NoReturn, ParamSpec
 
 import click
 
+from relay.cli import event_loop
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
@@ -59,8 +60,7 @@ def _command(
         logging.getLogger().addHandler(logging.NullHandler())
         try:
             unblock_signals()
-            with asyncio.Runner(loop_factory=_loop_factory()) as runner:
-                sys.exit(runner.run(function(context, *args, **kwargs)) or 0)
+            sys.exit(event_loop.run(function(context, *args, **kwargs)) or 0)
         except (RelayError, *ERRORS) as error:
             fail(explained(error))
 
@@ -78,15 +78,6 @@ def _require_utf8(values: Iterable[object]) -> None:
         for text in value if isinstance(value, tuple) else (value,):
             if isinstance(text, str) and text != text.encode("utf-8", "replace").decode():
                 raise click.UsageError(f"{text.encode('utf-8', 'backslashreplace').decode()} is not UTF-8 text")
-
-
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Returns uvloop's factory where it is installed: a delivery takes an eighth less CPU on it."""
-    try:
-        import uvloop  # noqa: PLC0415 - not available on every platform
-    except ImportError:
-        return None
-    return uvloop.new_event_loop
 
 
 @contextlib.contextmanager

@@ -117,3 +117,11 @@ async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logge
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 0
     assert await rows(connection, "SELECT failing_since FROM outbox.destination") == [(None,)]
     assert (len(replica.logged("resources_exhausted")), replica.logged("breaker_opened")) == (1, [])
+
+
+@linux
+async def test_a_replica_without_descriptors_stops_with_code_0(installation, receiver):
+    installation.configure({"shop": {"url": receiver.url()}})
+    replica = await installation.start()
+    resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE, (3, 3))
+    assert await replica.stop() == 0
