@@ -17,7 +17,9 @@ _REMEDIES = {
         "end the oldest query on its standby, or, if that standby is gone for good, "
         "run SELECT pg_drop_replication_slot('{name}')"
     ),
-    "prepared": "have its owner finish it, with COMMIT PREPARED {gid} or ROLLBACK PREPARED {gid} in its database",
+    "prepared": (
+        "have its owner finish it, with COMMIT PREPARED {gid} or ROLLBACK PREPARED {gid} in the database {database}"
+    ),
 }
 
 
@@ -58,5 +60,5 @@ def vacuum_holder(row: Row, *, marked: bool) -> VacuumHolder | None:
     """Returns the holder in a row of vacuum.sql; None if it does no harm yet. `marked`: the sample has a mark."""
     if not ((marked and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
         return None
-    remedy = _REMEDIES[row.kind].format(name=row.name, gid=row.gid)
+    remedy = _REMEDIES[row.kind].format(name=row.name, gid=row.gid, database=row.database)
     return row.into(VacuumHolder, transactions=row.held_transactions, remedy=remedy)

@@ -86,7 +86,8 @@ async def test_the_remedy_for_a_prepared_transaction_can_be_run(named: Named, co
     await connection.execute("PREPARE TRANSACTION 'it''s {name}'")
     rollback = b"ROLLBACK PREPARED 'it''s {name}'"
     try:
-        assert rollback.decode() in status_text(await named(f"prepared {xid}"))
+        said = status_text(await named(f"prepared {xid}"))
+        assert f"{rollback.decode()} in the database {connection.info.dbname}" in said
     finally:
         await connection.execute(rollback)
 

@@ -16,8 +16,9 @@
 -- index   none: one row for each connection, slot and prepared transaction.
 WITH holder AS MATERIALIZED (
     SELECT CASE WHEN a.datid IS NULL THEN 'standby' ELSE 'session' END AS kind, a.pid::text AS name,
-           a.usename::text AS role, a.application_name AS application, NULL AS gid, a.xact_start AS since,
-           greatest(age(a.backend_xmin), age(a.backend_xid)) AS transactions, age(a.backend_xid) AS written
+           a.usename::text AS role, a.application_name AS application, NULL AS gid, NULL AS database,
+           a.xact_start AS since, greatest(age(a.backend_xmin), age(a.backend_xid)) AS transactions,
+           age(a.backend_xid) AS written
       FROM pg_stat_activity a
      WHERE a.pid <> pg_backend_pid()
        AND CASE WHEN a.datname = current_database() THEN a.backend_xmin IS NOT NULL OR a.backend_xid IS NOT NULL
@@ -25,11 +26,11 @@ WITH holder AS MATERIALIZED (
                 ELSE a.backend_xid IS NOT NULL AND a.usesysid IS NOT NULL END
        AND NOT EXISTS (SELECT FROM pg_stat_progress_vacuum v WHERE v.pid = a.pid)
      UNION ALL
-    SELECT 'prepared', p.transaction::text, p.owner::text, NULL, quote_literal(p.gid), p.prepared, age(p.transaction),
-           age(p.transaction)
+    SELECT 'prepared', p.transaction::text, p.owner::text, NULL, quote_literal(p.gid), quote_ident(p.database),
+           p.prepared, age(p.transaction), age(p.transaction)
       FROM pg_prepared_xacts p
      UNION ALL
-    SELECT 'slot', s.slot_name::text, NULL, NULL, NULL, NULL, age(s.xmin), NULL
+    SELECT 'slot', s.slot_name::text, NULL, NULL, NULL, NULL, NULL, age(s.xmin), NULL
       FROM pg_replication_slots s
      WHERE s.xmin IS NOT NULL
 )
@@ -37,7 +38,7 @@ SELECT coalesce(extract(epoch FROM clock_timestamp() - a.since), 0)::float8 AS h
        coalesce(h.transactions, 0) AS held_transactions,
        pg_stat_get_dead_tuples('outbox.job'::regclass) AS dead_rows,
        coalesce(h.transactions >= (SELECT age(s.xmin) FROM outbox.sample s), false) AS lasting,
-       h.kind, h.name, h.role, h.application, h.gid
+       h.kind, h.name, h.role, h.application, h.gid, h.database
   FROM (SELECT min(k.since) AS since FROM holder k) a
   LEFT JOIN (SELECT k.*
                FROM holder k
