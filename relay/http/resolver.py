@@ -5,17 +5,26 @@ import contextlib
 import ipaddress
 import socket
 import threading
+import time
 from collections.abc import Sequence
+from typing import Literal
 
 from relay.errors import ShortageError
 from relay.http.shortage import raise_if_short, require_descriptor
+from relay.rules.token_bucket import TokenBucket
+
+_Ending = Literal["found", "failed", "refused"]
 
 FRESH_S = 5.0  # how long the addresses of a name are reused for new connections
 MOST_THREADS = 2_048
 # Tenants can enter any number of names.
 _MOST_REMEMBERED = 100_000
-# The part of the threads that may be busy when a look-up begins, by whether the name's last one found it.
-_PARTS = {True: 1.0, None: 7 / 8, False: 1 / 2}
+# The part of the threads that may be busy when a look-up begins, by how the name's last one ended.
+_PARTS: dict[_Ending | None, float] = {"found": 1.0, "refused": 7 / 8, None: 7 / 8, "failed": 1 / 2}
+# Beyond their part, names that are asked for the first time get a few more threads, at a slow pace. So a burst of names
+# that hang cannot take these. Its other names are refused, and leave them to the names that come later.
+_PART_FOR_LATE_NAMES = 15 / 16
+_LATE_NAMES_PER_S, _LATE_NAMES_AT_ONCE = 2.0, 8
 
 
 class Resolver:
@@ -30,7 +39,8 @@ class Resolver:
         self._threads = min(threads, MOST_THREADS)
         self._running = 0
         self._shared: dict[str, asyncio.Future[Sequence[str]]] = {}
-        self._found: dict[str, bool] = {}
+        self._ended: dict[str, _Ending] = {}
+        self._late_names = TokenBucket(_LATE_NAMES_PER_S, _LATE_NAMES_AT_ONCE)
 
     async def resolve(self, host: str) -> Sequence[str]:
         """Return the addresses of `host` (ASCII), best first (RFC 6724). Raises OSError or ShortageError."""
@@ -40,17 +50,15 @@ class Resolver:
             return await asyncio.shield(self._shared.get(host) or self._look_up(host))
 
     def _look_up(self, host: str) -> asyncio.Future[Sequence[str]]:
-        if self._running >= self._threads * _PARTS[self._found.get(host)]:
+        if not self._has_thread(host):
             raise ShortageError("name look-ups")
         loop = asyncio.get_running_loop()
         found = loop.create_future()
 
         def finish(outcome: Sequence[str] | Exception) -> None:
             self._running -= 1
-            if len(self._found) >= _MOST_REMEMBERED:
-                self._found.clear()
             if not isinstance(outcome, ShortageError):
-                self._found[host] = not isinstance(outcome, Exception)
+                self._remember(host, "failed" if isinstance(outcome, Exception) else "found")
             if isinstance(outcome, Exception):
                 del self._shared[host]
                 found.set_exception(outcome)
@@ -75,6 +83,24 @@ class Resolver:
         self._running += 1
         self._shared[host] = found
         return found
+
+    def _has_thread(self, host: str) -> bool:
+        ended = self._ended.get(host)
+        if self._running < self._threads * _PARTS[ended]:
+            return True
+        if ended is not None:
+            return False
+        now_s = time.monotonic()
+        if self._running + 1 <= self._threads * _PART_FOR_LATE_NAMES and self._late_names.whole(now_s) > 0:
+            self._late_names.take(now_s)
+            return True
+        self._remember(host, "refused")
+        return False
+
+    def _remember(self, host: str, ending: _Ending) -> None:
+        if len(self._ended) >= _MOST_REMEMBERED:
+            self._ended.clear()
+        self._ended[host] = ending
 
 
 def _addresses(host: str) -> Sequence[str]:

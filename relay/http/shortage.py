@@ -23,6 +23,8 @@ def shortage(error: BaseException | None) -> ShortageError | None:
             return error
         case MemoryError() | socket.gaierror(errno=socket.EAI_MEMORY):
             return ShortageError("memory")
+        case RuntimeError(args=("can't start new thread",)):
+            return ShortageError("threads")
         case socket.gaierror() | ssl.SSLError():  # their numbers are not the system's
             return None
         case OSError():

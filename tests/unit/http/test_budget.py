@@ -7,6 +7,7 @@ import socket
 import ssl
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 from typing import NoReturn
 
 import pytest
@@ -69,6 +70,18 @@ async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: Names) -
     assert not any(each.done() for each in hanging)
     names.released.set()
     await asyncio.gather(*hanging)
+
+
+async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes_later(names, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: now_s)
+    monkeypatch.setattr("relay.http.resolver.time", clock)
+    resolver, hanging = Resolver(256), []
+    for now_s in range(0, 30, 5):
+        assert await resolver.resolve(f"new.{now_s}.test") == ["127.0.0.1"]
+        hanging += [asyncio.create_task(resolver.resolve(f"hangs.{number}.test")) for number in range(300)]
+        await asyncio.sleep(0)
+    names.released.set()
+    assert any(isinstance(each, ShortageError) for each in await asyncio.gather(*hanging, return_exceptions=True))
 
 
 async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
@@ -144,6 +157,8 @@ async def test_a_missing_descriptor_is_a_shortage_and_closes_idle_connections(
         (MemoryError(), "memory"),
         (socket.gaierror(socket.EAI_MEMORY, ""), "memory"),
         (OSError(f"Multiple exceptions: [Errno {errno.ECONNREFUSED}] a, [Errno {errno.EMFILE}] b"), "file descriptors"),
+        (RuntimeError("can't start new thread"), "threads"),
+        (RuntimeError("dictionary changed size during iteration"), None),
         (ConnectionRefusedError(errno.ECONNREFUSED, ""), None),
         (ssl.SSLError(errno.ENOMEM, ""), None),
         (TimeoutError(), None),
