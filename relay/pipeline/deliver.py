@@ -1,14 +1,13 @@
 """Makes one attempt: builds the request, sends it, and decides from the answer what becomes of the job."""
 
 import logging
-import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from relay.errors import ExpiredError, Resource, ShortageError
+from relay.errors import ExpiredError
 from relay.http.shortage import shortage
 from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
 from relay.model.destination import Destination
@@ -18,15 +17,13 @@ from relay.rules.discard import expires_s
 from relay.rules.endpoint_attempt import concealed, judged
 from relay.rules.flow_control import Signal, signal
 from relay.rules.request import headers
-from relay.telemetry import event
+from relay.telemetry import event, shortages
 
 if TYPE_CHECKING:
     from relay.telemetry.traces import Attempt, Traces  # imported where spans are made; see relay.telemetry.otlp
 
 # After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
 _GONE_HOLD_S = 1.0
-# A shortage counts as a new one, and is logged, after so long without it.
-_SHORTAGE_OVER_S = 300.0
 
 Send = Callable[[Destination, list[tuple[str, str]], bytes, float], Awaitable[Result]]
 
@@ -50,7 +47,6 @@ class Deliverer:
         self._epoch_s = epoch_s
         self._rng = rng
         self._traces = traces
-        self._lacked_s: dict[Resource, float] = {}
 
     def deliver(self, job: Job, destination: Destination) -> Coroutine[None, None, AttemptResult]:
         """Sends `job` once, within the destination's deadline."""
@@ -74,7 +70,9 @@ class Deliverer:
             return _released(job, "neutral", attempt)
         except Exception as bug:  # noqa: BLE001 - a bug of the relay fails this attempt, not the replica
             if lack := shortage(bug):
-                return self._release(job, lack, attempt)
+                # Neither the job nor its destination is at fault.
+                shortages.report(lack)
+                return _released(job, "shortage", attempt)
             trace_id = attempt.trace_id if attempt else None
             event(
                 logging.ERROR,
@@ -98,14 +96,6 @@ class Deliverer:
         )
         ended = judged(_ended(settlement, result, now_epoch_s), result, destination)
         return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
-
-    def _release(self, job: Job, lack: ShortageError, attempt: "Attempt | None") -> AttemptResult:
-        """Ends an attempt for which this replica lacked a resource. Neither the job nor its destination is at fault."""
-        now_s = time.monotonic()
-        if now_s - self._lacked_s.get(lack.resource, -math.inf) > _SHORTAGE_OVER_S:
-            event(logging.ERROR, "resources_exhausted", resource=lack.resource, advice=lack.remedy)
-        self._lacked_s[lack.resource] = now_s
-        return _released(job, "shortage", attempt)
 
 
 def _ended(settlement: Settlement, result: Result, now_epoch_s: float) -> AttemptResult:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -36,6 +37,8 @@ class Settler:
         # Settlements of rows that another session had locked, each with the time of its next try.
         self._postponed: deque[tuple[float, Settlement]] = deque()
         self._tried_postponed = False
+        # The `locked_by` of statements whose jobs are to be released, each with the time for that.
+        self._unread: deque[tuple[float, str]] = deque()
         # How many postponed settlements to try at once. It doubles after each success, and is 1 after a locked row.
         self._together = 1
         self._writing = False
@@ -45,10 +48,14 @@ class Settler:
         """Queues a settlement for the next step."""
         self._queue.append(settlement)
 
+    def put_unread(self, locked_by: str) -> None:
+        """Releases the jobs of a statement whose result was not read; after a moment, since it may still commit."""
+        self._unread.append((time.monotonic() + _RETRY_S, locked_by))
+
     @property
     def empty(self) -> bool:
         """Whether every settlement is written."""
-        return not (self._queue or self._postponed or self._writing)
+        return not (self._queue or self._postponed or self._unread or self._writing)
 
     def hold_back(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
         """Wraps the step `claim`, so that it first waits while more than two batches of outcomes are queued.
@@ -72,6 +79,8 @@ class Settler:
 
     async def step(self) -> float:
         """Writes one batch; returns the seconds until the next one may be due."""
+        if self._unread:
+            await self._queue_unread()
         batch, patient = self._next_batch()
         self._writing = bool(batch)
         # Discards have a statement of their own.
@@ -99,7 +108,15 @@ class Settler:
             self._stepped.set()
         if self._queue:
             return 0.0
-        return max(0.0, self._postponed[0][0] - time.monotonic()) if self._postponed else float("inf")
+        next_s = min((each[0][0] for each in (self._postponed, self._unread) if each), default=math.inf)
+        return max(0.0, next_s - time.monotonic())
+
+    async def _queue_unread(self) -> None:
+        now_s = time.monotonic()
+        if due := [locked_by for at_s, locked_by in self._unread if at_s <= now_s]:
+            self._queue.extend(Settlement(job, "pending", charged=False) for job in await self._store.unread(due))
+            for _ in due:
+                self._unread.popleft()
 
     def _next_batch(self) -> tuple[list[Settlement], bool]:
         """Returns the next batch, and whether its statement may wait for a row lock."""

@@ -8,10 +8,19 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Literal
 
-from relay.database.connection.faults import CONFLICTS, LOGIN_REFUSED, PRIVILEGE_MISSING, SCHEMA_MISSING, UNAVAILABLE
-from relay.telemetry import event
+from relay.database.connection.faults import (
+    CONFLICTS,
+    LOGIN_REFUSED,
+    PRIVILEGE_MISSING,
+    SCHEMA_MISSING,
+    UNAVAILABLE,
+    lacks_memory,
+)
+from relay.errors import ShortageError
+from relay.http.shortage import shortage
+from relay.telemetry import event, shortages
 
-_BUG_PAUSE_S = 1.0
+_BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _LONGEST_PAUSE_S = 5.0
 
 Fault = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
@@ -95,6 +104,9 @@ class Loop:
     def _failed(self, error: Exception) -> float:
         """Logs why a step failed; returns the seconds until the next try."""
         why = _first_line(error)
+        if lack := ShortageError("memory") if lacks_memory(error) else shortage(error):
+            shortages.report(lack)
+            return _SHORTAGE_PAUSE_S
         if isinstance(error, LOGIN_REFUSED):
             if self._is_new("login_refused", why):
                 advice = "correct database.password or database.dsn; a file is read again for each try"

@@ -108,7 +108,14 @@ class Replica:
         keep_done = settings.retention.done_s > 0
         payload_budget_bytes = settings.replica.payload_budget_bytes // len(self._senders)
         flag = IdleFlag(notify=settings.replica.notify, hears=lambda: self._listener.hears)
-        self._store = Store(database, locked_by=locked_by, lease_s=lease_s, keep_done=keep_done, endpoints=policy)
+        self._store = Store(
+            database,
+            locked_by=locked_by,
+            lease_s=lease_s,
+            keep_done=keep_done,
+            endpoints=policy,
+            on_unread=self._on_unread,
+        )
         self._leases = LeaseKeeper(self._store, lease_s)
         self._settler = Settler(self._store, on_settled=self._on_settled)
         self._dispatcher = Dispatcher(
@@ -371,6 +378,10 @@ class Replica:
     def _on_outcome(self, settlement: Settlement) -> None:
         self._tally.ended(settlement)
         self._settler.put(settlement)
+        self.wake("settle")
+
+    def _on_unread(self, locked_by: str) -> None:
+        self._settler.put_unread(locked_by)
         self.wake("settle")
 
     def _on_settled(self, batch: Sequence[Settlement], settled: Settled, since_s: float) -> None:

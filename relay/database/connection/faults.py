@@ -1,6 +1,7 @@
 """The driver's errors, grouped by what they mean to the relay, and the sentences that operators see."""
 
 import asyncio
+import re
 
 import psycopg
 from psycopg import errors
@@ -47,6 +48,15 @@ PRIVILEGE_MISSING = (errors.InsufficientPrivilege,)
 INVALID_VALUES = (psycopg.DataError, errors.SyntaxError)
 # Every error that a statement can raise.
 ERRORS = (psycopg.Error, *UNAVAILABLE)
+# How libpq says it. Its own errors have no SQLSTATE, and it puts other words in front of what a server says at login.
+_NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
+
+
+def lacks_memory(error: BaseException) -> bool:
+    """Whether this process, and not the server, had no memory for a statement, which may have been committed."""
+    if isinstance(error, psycopg.Error):
+        return error.sqlstate is None and _NO_MEMORY.search(str(error)) is not None
+    return isinstance(error, MemoryError)
 
 
 def raise_if_cancelled() -> None:

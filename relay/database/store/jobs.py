@@ -1,13 +1,14 @@
 """The pipeline's statements: one method for each, with values as arguments and results."""
 
+import contextlib
 import itertools
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.faults import CONFLICTS, lacks_memory
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
@@ -29,6 +30,8 @@ class Store:
     a space, and the serial number of the statement that took the lease. So no two leases are equal, even if a crash of
     the database loses one. Without `keep_done` a settle deletes delivered jobs. With `endpoints` it also
     writes what attempts say about endpoints.
+
+    `on_unread` gets the `locked_by` of a statement that may have started jobs, if there was no memory for its result.
     """
 
     def __init__(
@@ -39,7 +42,9 @@ class Store:
         lease_s: float,
         keep_done: bool = True,
         endpoints: EndpointPolicy | None = None,
+        on_unread: Callable[[str], None] = lambda _locked_by: None,
     ) -> None:
+        self._on_unread = on_unread
         self._database = database
         self._endpoints = endpoints
         #: Whether delivered jobs stay in the table.
@@ -86,23 +91,23 @@ class Store:
 
         Also returns whether `claim` may find more. Raises one of CONFLICTS at the first conflict.
         """
-        locked_by, sent_s = self._next_lease(), time.monotonic()
-        claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self.lease_s}
-        [found] = await self._database.transact(("claim_few", claim))
-        return rows.claimed_few(found, locked_by, sent_s, width=width)
+        with self._lease() as locked_by:
+            sent_s = time.monotonic()
+            claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self.lease_s}
+            [found] = await self._database.transact(("claim_few", claim))
+            return rows.claimed_few(found, locked_by, sent_s, width=width)
 
     async def _claim(self, execute: Callable[..., Awaitable[Sequence[Row]]], payload_bytes: int) -> Claimed:
         """Executes claim.sql with a new lease, and tries again after a conflict."""
         for tries in range(1, _CLAIM_TRIES + 1):
-            locked_by, sent_s = self._next_lease(), time.monotonic()
-            lease = {"locked_by": locked_by, "lease_s": self.lease_s, "payload_bytes": payload_bytes}
             try:
-                found = await execute(lease, narrow=tries > 2)
+                with self._lease() as locked_by:
+                    sent_s = time.monotonic()
+                    lease = {"locked_by": locked_by, "lease_s": self.lease_s, "payload_bytes": payload_bytes}
+                    return rows.claimed(await execute(lease, narrow=tries > 2), locked_by, sent_s)
             except CONFLICTS:
                 if tries == _CLAIM_TRIES:
                     raise
-            else:
-                return rows.claimed(found, locked_by, sent_s)
         raise AssertionError("the last try returns or raises")
 
     async def first_due(self, known: Sequence[str] = ()) -> tuple[list[FirstDue], float]:
@@ -128,8 +133,12 @@ class Store:
 
         Either all or none of the jobs are `discarded`: one statement writes them, so that it locks in the order of ids.
         """
+        with self._lease() as locked_by:
+            return await self._settle(settlements, locked_by, patient=patient)
+
+    async def _settle(self, settlements: Sequence[Settlement], locked_by: str, *, patient: bool) -> Settled:
         batch = sorted(settlements, key=lambda s: s.job.id)
-        touched, locked_by = rows.lanes_of(batch), self._next_lease()
+        touched = rows.lanes_of(batch)
         lease = {"locked_by": locked_by, "lease_s": self.lease_s}
         lanes_touched = {**rows.lane_parameters(touched, settled=True), **lease}
         advance = [("settle_lanes", lanes_touched)] if touched else []
@@ -172,6 +181,11 @@ class Store:
             return renewed, set()
         [lost] = await self._database.transact(("lost_leases", leases))
         return renewed, {id_ for (id_,) in lost}
+
+    async def unread(self, locked_by: Sequence[str]) -> list[Job]:
+        """Returns the jobs that these statements have started, without their content: they can only be released."""
+        [found] = await self._database.transact(("unread", {"locked_by": list(locked_by)}))
+        return [rows.without_content(row) for row in found]
 
     async def expired_leases(self, destinations: Sequence[Destination], *, limit: int) -> tuple[list[Token], float]:
         """Returns claims with an expired lease whose row is not locked, at most `limit` of each destination.
@@ -296,9 +310,16 @@ class Store:
 
         return Counter(destination for (destination,) in await bisect([row.into(rows.DeadJob) for row in old], delete))
 
-    def _next_lease(self) -> str:
-        """Returns the `locked_by` for the leases of one statement, a new one each time that it is sent."""
-        return f"{self._replica} {next(self._serials):x}"
+    @contextlib.contextmanager
+    def _lease(self) -> Iterator[str]:
+        """Yields the `locked_by` for the leases of one statement, a new one each time that it is sent."""
+        locked_by = f"{self._replica} {next(self._serials):x}"
+        try:
+            yield locked_by
+        except Exception as error:
+            if lacks_memory(error):
+                self._on_unread(locked_by)
+            raise
 
     async def set_idle(self, *, idle: bool) -> None:
         """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""

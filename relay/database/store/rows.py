@@ -97,6 +97,11 @@ def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
     )
 
 
+def without_content(row: Row) -> Job:
+    """Returns the job in a row of unread.sql."""
+    return row.into(Job, topic="", idempotency_key="", content_type="", body=b"", headers={})
+
+
 def token_parameters(tokens: Sequence[Token]) -> Parameters:
     """Returns the fencing tokens of the claims that a statement is about."""
     return {

@@ -184,6 +184,7 @@ CASES = {
     # In a small table the 64 rows are on few pages of the primary key.
     "lost_leases": Case("lost_leases", leases, extra=256),
     "expired_leases": given("expired_leases", {"destinations": list(DESTINATIONS), "limit": 200}),
+    "unread": given("unread", {"locked_by": ["one 1"]}),
     "reclaim": Case("reclaim", expired, WRITES),
     "stranded": given(
         "stranded", {"after_destination": "flight", "after_entity_key": "", "limit": 64, "endpoints": False}

@@ -58,6 +58,24 @@ async def test_pauses_grow_while_the_database_is_unreachable() -> None:
     assert began[4] - began[2] > began[2] - began[0]
 
 
+@pytest.mark.parametrize(
+    ("error", "name"),
+    [
+        (MemoryError(), "resources_exhausted"),
+        (RuntimeError("can't start new thread"), "resources_exhausted"),
+        (psycopg.DatabaseError("out of memory for query result"), "resources_exhausted"),
+        (psycopg.OperationalError("input failed: cannot allocate memory for input buffer"), "resources_exhausted"),
+        (psycopg.errors.OutOfMemory("out of memory"), "database_away"),
+        (psycopg.OperationalError("connection failed: FATAL:  out of memory"), "database_away"),
+    ],
+)
+async def test_a_shortage_of_the_replica_is_told_from_one_of_the_server(caplog, monkeypatch, error, name):
+    monkeypatch.setattr("relay.telemetry.shortages._lacked_s", {})
+    monkeypatch.setattr("relay.runtime.loop._SHORTAGE_PAUSE_S", 0.0)
+    await run([error, error])
+    assert logged(caplog) == [name]
+
+
 async def test_a_bug_is_logged_with_its_traceback_and_the_loop_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     assert len(await run([ZeroDivisionError("a bug"), 0])) == 2
     assert logged(caplog) == ["loop_crashed"]

@@ -89,6 +89,19 @@ async def test_claims_wait_while_more_than_two_batches_are_queued(harness: Harne
         await claiming
 
 
+async def test_the_jobs_of_an_unread_claim_are_released_uncharged_and_in_order(harness, connection):
+    await insert(connection, 2, "lane")
+    await insert(connection, 1)
+    unread = await claim(harness.store, 8)
+    await insert(connection, 1)
+    await claim(harness.store, 8)
+    harness.settler.put_unread(unread[0].locked_by)
+    assert not harness.settler.empty
+    await run_beside(harness, lambda: harness.until(lambda: len(harness.written) == 2))
+    assert await statuses(connection) == ["pending", "blocked", "pending", "running"]
+    assert sorted((each.id, each.attempts) for each in await claim(harness.store, 8)) == [(1, 1), (3, 1)]
+
+
 async def test_a_settle_starts_the_next_job_of_the_lane(harness: Harness, connection: Connection) -> None:
     await insert(connection, 3, "lane")
     [first] = await claim(harness.store, 8)

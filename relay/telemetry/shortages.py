@@ -1,0 +1,21 @@
+"""Logs a shortage once, however many attempts and loops of this process meet it."""
+
+import logging
+import math
+import time
+
+from relay.errors import Resource, ShortageError
+from relay.telemetry.log import event
+
+# A shortage counts as a new one after so long without it.
+_OVER_S = 300.0
+
+_lacked_s: dict[Resource, float] = {}
+
+
+def report(lack: ShortageError) -> None:
+    """Logs the shortage with its remedy, unless it still lasts."""
+    now_s = time.monotonic()
+    if now_s - _lacked_s.get(lack.resource, -math.inf) > _OVER_S:
+        event(logging.ERROR, "resources_exhausted", resource=lack.resource, advice=lack.remedy)
+    _lacked_s[lack.resource] = now_s
