@@ -79,8 +79,6 @@ class Settler:
 
     async def step(self) -> float:
         """Writes one batch; returns the seconds until the next one may be due."""
-        if self._unread:
-            await self._queue_unread()
         batch, patient = self._next_batch()
         self._writing = bool(batch)
         # Discards have a statement of their own.
@@ -106,6 +104,9 @@ class Settler:
             self._queue.extendleft(settlement for piece in pieces for settlement in reversed(piece))
             self._writing = False
             self._stepped.set()
+        # This comes last, so that outcomes are written even if it fails.
+        if self._unread:
+            await self._queue_unread()
         if self._queue:
             return 0.0
         next_s = min((each[0][0] for each in (self._postponed, self._unread) if each), default=math.inf)
