@@ -5,15 +5,16 @@ import sys
 
 import pytest
 
-THREADS_AFTER_A_CONNECT = """
+THREADS_FOR_A_CONNECT = """
 import asyncio, os, socket
 from relay.cli import event_loop
 
 async def connect():
+    before = len(os.listdir("/proc/self/task"))
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
         client.setblocking(False)
         await asyncio.get_running_loop().sock_connect(client, server.getsockname())
-    return len(os.listdir("/proc/self/task"))
+    return len(os.listdir("/proc/self/task")) - before
 
 print(event_loop.run(connect()))
 """
@@ -21,4 +22,4 @@ print(event_loop.run(connect()))
 
 @pytest.mark.skipif(sys.platform != "linux", reason="counts threads in /proc")
 def test_a_connection_to_an_address_needs_no_thread():
-    assert subprocess.check_output([sys.executable, "-c", THREADS_AFTER_A_CONNECT], text=True) == "1\n"
+    assert subprocess.check_output([sys.executable, "-c", THREADS_FOR_A_CONNECT], text=True) == "0\n"
