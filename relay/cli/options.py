@@ -11,12 +11,13 @@ from click.shell_completion import CompletionItem
 from relay.cli.runner import actor
 from relay.config import load
 from relay.errors import RelayError
+from relay.model.delivery import LARGEST_ID
 from relay.model.discard import REVOCABLE_REASONS
 from relay.rules.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
 
-JOB_ID = click.IntRange(1, 2**63 - 1)
+JOB_ID = click.IntRange(1, LARGEST_ID)
 JOB_ID.name = "job id"
 
 ids_argument = click.argument("ids", metavar="[ID]...", nargs=-1, type=JOB_ID)

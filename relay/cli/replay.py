@@ -23,11 +23,12 @@ from relay.cli.runner import (
     remark,
     require_confirmation,
 )
+from relay.model.delivery import LARGEST_ID
 from relay.operator.replays import RATE_PER_S, Replays
 from relay.operator.selection import Selection
 from relay.rules.text import counted
 
-_ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
+_ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))
 
 
 @click.group(invoke_without_command=True)

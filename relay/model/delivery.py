@@ -10,6 +10,9 @@ from relay.model.discard import Discard
 
 _T = TypeVar("_T")
 
+#: Ids are of the type bigint, so no row has a larger one.
+LARGEST_ID = 2**63 - 1
+
 JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded", "unrouted"]
 # Identifies one claim of one job: (id, claims, locked_by). Unique even if a crash of the database loses a claim.
 Token = tuple[int, int, str]

@@ -10,7 +10,7 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.store import lanes
 from relay.errors import RelayError
-from relay.model.delivery import JobStatus
+from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.endpoint import PREFIX, is_endpoint
 from relay.operator.audit import Operation
 from relay.operator.backfill_state import being_backfilled
@@ -27,7 +27,6 @@ _AHEAD_CAP = 10_000
 _RESPONSE_BYTES = 4_096
 # How many operations on a job are shown, the newest.
 _OPERATIONS = 100
-_LARGEST_ID = 2**63 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +95,7 @@ class Jobs:
         `by_key` skips the search by id. `budgets` is that of `Settings.budgets`. Raises RelayError if no job matches.
         """
         states: list[JobState] = []
-        if sought.isascii() and sought.isdecimal() and int(sought) <= _LARGEST_ID and not by_key:
+        if sought.isascii() and sought.isdecimal() and int(sought) <= LARGEST_ID and not by_key:
             states = await self._states([int(sought)])
         states = states or await self._states(await self.find(sought))
         ids = [state.id for state in states]

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
-from relay.model.delivery import JobStatus
+from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.discard import DiscardReason
 from relay.operator.jobs import MOST, REACH
 from relay.operator.payloads import matching_payloads
@@ -35,7 +35,6 @@ COUNTED = 500
 PAYLOADS = 1_000
 # Ids are nearly in the order of the inserts; see id_at.sql.
 _SLACK = timedelta(minutes=1)
-_LAST = 2**63 - 1
 # The first year that PostgreSQL cannot store in full.
 _END = 294_276
 
@@ -185,7 +184,7 @@ async def _start(
         [[(job_id,)]] = await database.transact(("id_at", {"at": at}))
         return IndexPosition(job_id if walk == "newest" else job_id - 1, "", "")
     entity_key = selection.entity_key if walk == "lanes" and selection.destination else None
-    return IndexPosition(_LAST if walk == "newest" else 0, selection.destination or "", entity_key or "")
+    return IndexPosition(LARGEST_ID if walk == "newest" else 0, selection.destination or "", entity_key or "")
 
 
 def _cursor(position: IndexPosition) -> str:
@@ -202,7 +201,7 @@ def parse_cursor(cursor: str) -> IndexPosition:
         if year := re.match(r"\d{4,6}(?=-\d\d-\d\d \d\d:)", run_at):
             datetime.fromisoformat("2000" + run_at[year.end() :])
         text_is_valid = year and int(year[0]) < _END and b"\0" not in "".join(names).encode()
-        if text_is_valid and 0 <= job_id <= _LAST and 0 <= priority <= 3:
+        if text_is_valid and 0 <= job_id <= LARGEST_ID and 0 <= priority <= 3:
             return IndexPosition(int(job_id), *names, int(priority), bool(retry), run_at)
     except (ValueError, TypeError, AttributeError, RecursionError):
         pass

@@ -19,6 +19,7 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
+from relay.model.delivery import LARGEST_ID
 from relay.operator.backfill_state import Backfill
 from relay.operator.backfill_steps import Steps
 from relay.rules.text import counted
@@ -27,7 +28,6 @@ from relay.rules.times import instant
 # How many jobs one step scans, and how many one step of an abort removes.
 _WIDTH = 2_000
 _REMOVED_AT_ONCE = 20_000
-_LAST_ID = 2**63 - 1
 
 
 class Merge:
@@ -141,7 +141,7 @@ class Merge:
                 await transaction.fetch("merge_copied", {**self._parameters, **progress})
 
     async def _move(self) -> None:
-        before: int | None = _LAST_ID
+        before: int | None = LARGEST_ID
         while before is not None:
             self._steps.check_stop()
             async with self._database.transaction() as transaction:

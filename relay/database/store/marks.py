@@ -7,13 +7,13 @@ from typing import Any
 from relay.database.connection.pool import Database, Transaction
 from relay.database.store.rows import as_jsonb
 from relay.model.claim import Cursor, FirstDue
+from relay.model.delivery import LARGEST_ID
 from relay.model.marks import FirstPending, Listing, Look, Mark, Unfinished
 from relay.rules.marks import start
 from relay.rules.times import EARLIEST
 
 #: A mark has the ids of at most so many unfinished jobs.
 MOST_UNFINISHED = 20_000
-_HIGHEST_ID = 2**63 - 1
 
 
 def stored(mark: Mark | None) -> object:
@@ -77,4 +77,4 @@ async def unfinished_since(database: Database, mark: Mark | None, *, older_than_
         if (after := start(mark, now)) is None:
             return None
         has_all = now.at_s - mark.at_s < older_than_s and len(mark.ids) < MOST_UNFINISHED
-        return await unfinished(transaction, mark.ids, _HIGHEST_ID if has_all else after)
+        return await unfinished(transaction, mark.ids, LARGEST_ID if has_all else after)

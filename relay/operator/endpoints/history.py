@@ -9,6 +9,7 @@ from typing import Literal, cast, get_args
 
 from relay.database.row import Row
 from relay.errors import InvalidFieldError, NotFoundError
+from relay.model.delivery import LARGEST_ID
 from relay.operator.endpoints.scope import Scope, check_text
 from relay.operator.jobs import readable
 from relay.rules.times import LATEST
@@ -20,7 +21,6 @@ WIDTH = 5_000
 MOST = 200
 _RESPONSE_BYTES = 4_096
 _DISORDER = timedelta(minutes=1)
-_LAST = 2**63 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: 
     if not 1 <= most <= MOST:
         raise InvalidFieldError("limit", f"expected 1 to {MOST}")
     filters |= {"since": await as_time(scope, wanted.since), "until": await as_time(scope, wanted.until)}
-    before = position(cursor, _LAST) if cursor is not None else await _id_after(scope, filters["until"])
+    before = position(cursor, LARGEST_ID) if cursor is not None else await _id_after(scope, filters["until"])
     scan = {"tenant": scope.tenant, "before": before, "width": WIDTH, "most": most + 1}
     [[(ids, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**filters, **scan}))
     following = ids[most - 1] if len(ids) > most else last_scanned
@@ -145,7 +145,7 @@ def position(cursor: str | None, start: int) -> int:
     """Returns the job's id in a cursor, or `start` without one. Raises InvalidFieldError."""
     if cursor is None:
         return start
-    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= _LAST):
+    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= LARGEST_ID):
         raise InvalidFieldError("cursor", "expected the cursor of the previous response")
     return int(cursor)
 
@@ -153,13 +153,13 @@ def position(cursor: str | None, start: int) -> int:
 async def _id_after(scope: Scope, until: datetime | None) -> int:
     """Returns where the walk begins. Ids are nearly in the order of the inserts, so that is a minute after `until`."""
     if until is None or until > LATEST - _DISORDER:
-        return _LAST
+        return LARGEST_ID
     [[(job_id,)]] = await scope.database.transact(("id_at", {"at": until + _DISORDER}))
     return int(job_id)
 
 
 async def _row(scope: Scope, job_id: int) -> Row:
-    rows = await _rows(scope, [job_id] if 0 < job_id <= _LAST else [])
+    rows = await _rows(scope, [job_id] if 0 < job_id <= LARGEST_ID else [])
     if not rows:
         raise _no_such_job()
     return rows[0]

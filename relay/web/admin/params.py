@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from starlette.exceptions import HTTPException
 
+from relay.model.delivery import LARGEST_ID
 from relay.model.discard import REVOCABLE_REASONS
 from relay.operator.dead_letters import Position
 from relay.operator.listing import parse_cursor
@@ -14,7 +15,6 @@ FILTERS = ("destination", "topic", "entity", "since", "until", "error")
 JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")
 # The values of the filter `due`.
 DUE = {"now": True, "later": False}
-_LARGEST = 2**63 - 1
 
 
 def text(given: Mapping[str, str], name: str) -> str | None:
@@ -65,7 +65,7 @@ def selection(filters: Mapping[str, str]) -> Selection:
     )
 
 
-def number(digits: str, name: str, largest: int = _LARGEST) -> int:
+def number(digits: str, name: str, largest: int = LARGEST_ID) -> int:
     """Returns an integer from 1 to `largest`."""
     if not (digits.isascii() and digits.isdecimal() and len(digits) < 20 and 1 <= int(digits) <= largest):
         raise HTTPException(400, f"{name}: {digits[:40]!r} is not an integer from 1 to {largest}")
