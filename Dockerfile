@@ -1,5 +1,6 @@
 # Dependabot proposes a new digest each week. The tests replace this image, which is the only one that is pulled.
-FROM python:3.13-slim@sha256:57b29a7c050c4e679e4bea572e14b3965cf4b5839de2da49d55e49ffc4024f39 AS python
+# Debian 13 (trixie) has OpenSSL 3.5. The 3.0 of Debian 12 makes every new connection to a receiver more costly.
+FROM python:3.13-slim-trixie@sha256:57b29a7c050c4e679e4bea572e14b3965cf4b5839de2da49d55e49ffc4024f39 AS python
 
 FROM python AS build
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_QUIET=1 PIP_ROOT_USER_ACTION=ignore

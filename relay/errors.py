@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-Resource = Literal["file descriptors", "local ports", "memory", "threads", "name look-ups"]
+Resource = Literal["file descriptors", "local ports", "memory", "threads", "name look-ups", "CPU time"]
 
 _REMEDIES: dict[Resource, str] = {
     "file descriptors": "raise the limit of open files (`ulimit -n`, or LimitNOFILE of systemd) and restart, or lower "
@@ -11,6 +11,7 @@ _REMEDIES: dict[Resource, str] = {
     "memory": "raise the limit of memory, or lower replica.connection_budget and replica.payload_budget_bytes",
     "threads": "raise the limit of processes (`ulimit -u`, TasksMax of systemd, or that of the pod)",
     "name look-ups": "too many of them hang: repair the resolver, or shorten its timeout in resolv.conf",
+    "CPU time": "TLS handshakes wait too long for their turn: add replicas, or raise the limit of CPU time",
 }
 
 
@@ -75,7 +76,11 @@ class ShortageError(RelayError):
         super().__init__(f"this process has run out of {resource}; {self.remedy}")
 
 
-class ExpiredError(RelayError):
+class UnsentError(RelayError):
+    """An attempt ends before its request was written, through nobody's fault. Its job waits again."""
+
+
+class ExpiredError(UnsentError):
     """A job expired while its attempt waited for a connection or an access token, so its request was not written."""
 
 

@@ -71,7 +71,8 @@ class Defaults(Section):
     """Values that every destination inherits, key by key; `retry`, `retention`, `tls` and `headers` are merged."""
 
     deadline_s: Seconds = 15.0
-    """Time limit for a whole attempt: DNS, connect, TLS, sending the request and receiving the response."""
+    """Time limit for a whole attempt: DNS, connect, TLS, sending the request and receiving the response. Time
+    that a new connection waits for the replica's CPU does not count."""
     connect_timeout_s: Seconds = 5.0
     """Time limit for DNS, connect and TLS, within `deadline_s`."""
     connection_max_age_s: Seconds = 60.0

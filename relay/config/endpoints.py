@@ -103,7 +103,7 @@ class EndpointsSection(Section):
     """Allows http:// URLs. Payloads are then sent unencrypted."""
     tls: EndpointTls = EndpointTls()
     deadline_s: Seconds = 15.0
-    """Time limit for a whole attempt."""
+    """Time limit for a whole attempt. Time that a new connection waits for the replica's CPU does not count."""
     connect_timeout_s: Seconds = 5.0
     """Time limit for DNS, connect and TLS, within `deadline_s`."""
     max_in_flight: Annotated[int, Field(ge=1, le=10_000), Number] = 16

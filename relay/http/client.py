@@ -6,10 +6,12 @@ import ssl
 import httpx
 
 from relay.http.dial import Dialler, authority
+from relay.http.handshakes import Handshakes
 from relay.http.pool import Pool
 from relay.http.reader import READ_BYTES
 from relay.http.resolver import Resolver
 from relay.http.transport import Transport, opening
+from relay.http.wait import Wait
 from relay.model.delivery import ErrorClass, Fault
 from relay.model.destination import Destination
 
@@ -29,13 +31,29 @@ class ClientTransport(httpx.AsyncBaseTransport):
     At most 64 KiB of a response are read. HEAD is not supported.
     """
 
-    def __init__(self, destination: Destination, *, context: ssl.SSLContext, resolver: Resolver, pool: Pool) -> None:
+    def __init__(
+        self,
+        destination: Destination,
+        *,
+        context: ssl.SSLContext,
+        resolver: Resolver,
+        pool: Pool,
+        handshakes: Handshakes,
+    ) -> None:
         self._destination = destination
         self._proxy = None if destination.proxy is None else httpx.URL(destination.proxy)
         self._context = context
         self._resolver = resolver
         self._pool = pool
+        self._handshakes = handshakes
         self._transports: dict[tuple[str, str], Transport] = {}
+        self._waits: set[Wait] = set()
+        self._waited_s = 0.0
+
+    @property
+    def waited_s(self) -> float:
+        """For how long its requests have waited for the replica's CPU until now."""
+        return self._waited_s + sum(each.spent_s for each in self._waits)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send one request. Raises ShortageError, or httpx.TransportError with no part of the URL but its host."""
@@ -46,16 +64,22 @@ class ClientTransport(httpx.AsyncBaseTransport):
         if any(line.count(b"\n") > 1 for line in lines) or request.method == "HEAD":
             raise httpx.LocalProtocolError("a header has a line break, or the method is HEAD", request=request)
         head = opening(request.method, request.url, self._proxy).encode("ascii") + b"".join(lines)
+        wait = Wait(destination)
+        self._waits.add(wait)
         try:
             result = await self._transport(request.url).post(
                 head + b"Content-Length: %d\r\n\r\n" % len(body),
                 body,
                 connect_timeout_s=destination.connect_timeout_s,
                 until_s=until_s,
+                wait=wait,
             )
         except TimeoutError as phase:
             text = f"timed out after {destination.deadline_s} s {phase}"
             raise httpx.TimeoutException(text, request=request) from None
+        finally:
+            self._waits.remove(wait)
+            self._waited_s += wait.spent_s
         if isinstance(result, Fault):
             raise _ERRORS.get(result.error_class, httpx.ConnectError)(result.detail, request=request)
         # The reader decoded them as Latin-1; httpx would encode text as ASCII.
@@ -82,7 +106,9 @@ class ClientTransport(httpx.AsyncBaseTransport):
                 policy=self._destination.egress,
                 resolver=self._resolver,
                 pool=self._pool,
+                handshakes=self._handshakes,
                 body_bytes=READ_BYTES,
             )
-            self._transports[origin] = Transport(dialler, self._pool, self._destination.connection_max_age_s)
+            max_age_s = self._destination.connection_max_age_s
+            self._transports[origin] = Transport(dialler, self._pool, self._handshakes, max_age_s)
         return self._transports[origin]

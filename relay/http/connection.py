@@ -193,7 +193,7 @@ def reason(error: BaseException | None) -> str:
         case ssl.SSLCertVerificationError():
             return error.verify_message
         case ssl.SSLError():
-            return error.reason or str(error)
+            return getattr(error, "reason", None) or str(error)  # only the errors of OpenSSL itself have one
         case OSError(errno=int(number)) if number > 0:
             return os.strerror(number)
         case OSError():

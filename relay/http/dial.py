@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import random
 import socket
@@ -13,12 +14,15 @@ import aiohappyeyeballs
 import httpx
 
 from relay.http.connection import Connection, reason
+from relay.http.handshakes import Handshakes
 from relay.http.pool import Pool
 from relay.http.reader import BODY_BYTES
 from relay.http.resolver import Resolver
 from relay.http.secure import Secured
+from relay.http.sessions import Peer
 from relay.http.shortage import raise_if_no_port, raise_if_short, require_descriptor
 from relay.http.tunnel import Tunnel, credentials
+from relay.http.wait import Wait
 from relay.model.delivery import ErrorClass, Fault
 from relay.rules import egress
 
@@ -26,6 +30,9 @@ STAGGER_S = 0.25  # time after which the next address is tried as well (RFC 8305
 TURN_S = 1.0  # time after which the next address is tried instead, if there is no socket for both
 
 _PORTS = {"http": 80, "https": 443}
+# Both rules parse addresses in Python, and each new connection asks them again.
+_canonical_host = functools.lru_cache(maxsize=256)(egress.canonical_host)
+_refusal = functools.lru_cache(maxsize=256)(egress.refusal)
 _Protocol = TypeVar("_Protocol", bound=asyncio.Protocol)
 
 
@@ -45,6 +52,7 @@ class Dialler:
         policy: str | tuple[str, ...],
         resolver: Resolver,
         pool: Pool,
+        handshakes: Handshakes,
         body_bytes: int = BODY_BYTES,
     ) -> None:
         self._url = url
@@ -53,9 +61,21 @@ class Dialler:
         self._policy = policy
         self._resolver = resolver
         self._pool = pool
+        self._handshakes = handshakes
         self._body_bytes = body_bytes
 
-    async def connect(self) -> Connection | Fault:
+    @property
+    def secure(self) -> bool:
+        """Whether a new connection needs a handshake."""
+        return self._url.scheme == "https" or (self._proxy is not None and self._proxy.scheme == "https")
+
+    @property
+    def sessions(self) -> int:
+        """How many sessions a new connection would offer, to the host and the proxy together."""
+        peers = (self._peer(url) for url in (self._url, self._proxy) if url is not None and url.scheme == "https")
+        return sum(self._handshakes.sessions.get(peer) is not None for peer in peers)
+
+    async def connect(self, wait: Wait) -> Connection | Fault:
         """Return a new connection that is ready for a request, or a fault that says which step failed.
 
         Raises ShortageError if the cause is in this process.
@@ -65,11 +85,11 @@ class Dialler:
             addresses = await self._resolver.resolve(host(peer))
         except OSError as error:
             return Fault(ErrorClass.DNS, f"{host(peer)} does not resolve: {reason(error)}")
-        refusals = [egress.refusal(address, self._policy) for address in addresses]
+        refusals = [_refusal(address, self._policy) for address in addresses]
         allowed = [address for address, refusal in zip(addresses, refusals, strict=True) if refusal is None]
         if not allowed:
             return Fault(ErrorClass.EGRESS, f"connection to {authority(peer)} not allowed: {refusals[-1]}")
-        port = peer.port or _PORTS[peer.scheme]
+        port = _port(peer)
         try:
             with self._pool.extra_sockets(len(allowed) - 1) as together:
                 sock = await (_connect if together else _connect_in_turn)(allowed, port)
@@ -79,19 +99,19 @@ class Dialler:
             return Fault(ErrorClass.CONNECT, f"cannot connect to {authority(peer)}: {reason(error)}")
         try:
             if self._proxy is not None and self._url.scheme == "https":
-                return await self._tunnelled(sock, self._proxy)
-            return await self._attached(Connection(self._body_bytes), sock, peer)
+                return await self._tunnelled(sock, self._proxy, wait)
+            return await self._attached(Connection(self._body_bytes), sock, peer, wait)
         except OSError as error:
             return _fault(error, authority(peer))
 
-    async def _tunnelled(self, sock: socket.socket, proxy: httpx.URL) -> Connection | Fault:
-        tunnel = await self._attached(Tunnel(), sock, proxy)
+    async def _tunnelled(self, sock: socket.socket, proxy: httpx.URL, wait: Wait) -> Connection | Fault:
+        tunnel = await self._attached(Tunnel(), sock, proxy, wait)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(tunnel.transport.abort)
             if refusal := await tunnel.open(authority(self._url), credentials(proxy)):
                 return Fault(ErrorClass.CONNECT, refusal)
             connection = Connection(self._body_bytes)
-            secured = self._secured(connection, self._url)
+            secured = Secured(connection, self._peer(self._url), self._handshakes, wait)
             tunnel.transport.set_protocol(secured)
             secured.connection_made(tunnel.transport)
             try:
@@ -101,24 +121,28 @@ class Dialler:
             cleanup.pop_all()
             return connection
 
-    async def _attached(self, protocol: _Protocol, sock: socket.socket, peer: httpx.URL) -> _Protocol:
+    async def _attached(self, protocol: _Protocol, sock: socket.socket, peer: httpx.URL, wait: Wait) -> _Protocol:
         """Return `protocol`, connected through `sock`, with TLS if the peer's URL is https. Raises OSError."""
         if peer.scheme == "https":
-            secured = self._secured(protocol, peer)
+            secured = Secured(protocol, self._peer(peer), self._handshakes, wait)
             await _loop().create_connection(lambda: secured, sock=sock)
             await secured.established()
         else:
             await _loop().create_connection(lambda: protocol, sock=sock)
         return protocol
 
-    def _secured(self, protocol: asyncio.Protocol, peer: httpx.URL) -> Secured:
+    def _peer(self, url: httpx.URL) -> Peer:
         context = cast("ssl.SSLContext", self._context)  # never None for an https URL
-        return Secured(protocol, context, host(peer).rstrip("."))
+        return Peer(context, host(url).rstrip("."), _port(url))
 
 
 def host(url: httpx.URL) -> str:
     """Return the host to resolve and to verify: a name in ASCII, or an address without brackets."""
-    return egress.canonical_host(url.raw_host.decode("ascii"))
+    return _canonical_host(url.raw_host.decode("ascii"))
+
+
+def _port(url: httpx.URL) -> int:
+    return url.port or _PORTS[url.scheme]
 
 
 def authority(url: httpx.URL) -> str:

@@ -4,13 +4,13 @@ import asyncio
 import contextlib
 import ipaddress
 import socket
-import threading
 import time
 from collections.abc import Sequence
 from typing import Literal
 
 from relay.errors import ShortageError
 from relay.http.shortage import raise_if_short, require_descriptor
+from relay.http.threads import Threads
 from relay.rules.token_bucket import TokenBucket
 
 _Ending = Literal["found", "failed", "refused"]
@@ -30,13 +30,14 @@ _LATE_NAMES_PER_S, _LATE_NAMES_AT_ONCE = 2.0, 8
 class Resolver:
     """Looks up each name once for all callers that need it at the same time, and reuses the result for 5 s.
 
-    Each look-up has its own thread, so that a name that hangs does not delay others. They are daemon threads, so that
-    the process can exit while one hangs. There are at most `threads`, and never more than 2,048. A look-up cannot be
-    cancelled, so some are kept for names that did not fail last time, and the last ones for names that were found.
+    Each look-up has its own thread, so that a name that hangs does not delay others. At most `threads` run at a time,
+    and never more than 2,048. A look-up cannot be cancelled, so some are kept for names that did not fail last time,
+    and the last ones for names that were found.
     """
 
     def __init__(self, threads: int) -> None:
         self._threads = min(threads, MOST_THREADS)
+        self._workers = Threads("dns")
         self._running = 0
         self._shared: dict[str, asyncio.Future[Sequence[str]]] = {}
         self._ended: dict[str, _Ending] = {}
@@ -77,7 +78,7 @@ class Resolver:
                 loop.call_soon_threadsafe(finish, outcome)
 
         try:
-            threading.Thread(target=look_up, name=f"dns {host}", daemon=True).start()
+            self._workers.start(look_up)
         except RuntimeError as error:
             raise ShortageError("threads") from error
         self._running += 1

@@ -14,12 +14,14 @@ import httpx
 from relay.errors import ConfigError, ShortageError
 from relay.http.client import ClientTransport
 from relay.http.dial import Dialler
+from relay.http.handshakes import Handshakes
 from relay.http.pool import Pool
 from relay.http.resolver import Resolver
 from relay.http.shortage import raise_if_short, require_descriptor
 from relay.http.tls_context import tls_context, why_unusable
 from relay.http.tokens import AuthorizedTransport, Tokens
 from relay.http.transport import Transport, opening
+from relay.http.wait import Wait
 from relay.model.delivery import ErrorClass, Fault, Result
 from relay.model.destination import Destination, Tls
 from relay.rules.connection_budget import MOST
@@ -47,6 +49,7 @@ class Sender:
     def __init__(self, budget: int = MOST) -> None:
         #: The counts of its connections. Other threads may read them.
         self.pool = Pool(budget)
+        self.handshakes = Handshakes(sessions=budget)
         self._resolver = Resolver(budget)
         self._contexts: dict[Tls, ssl.SSLContext] = {}
         self._transports: dict[Route, Transport] = {}
@@ -86,6 +89,8 @@ class Sender:
             with contextlib.suppress(httpx.InvalidURL):
                 routes.add(_route(destination, httpx.URL(destination.url)))
         self._prepared.clear()
+        if unused := {context for tls, context in self._contexts.items() if tls not in known}:
+            self.handshakes.sessions.forget(unused)
         self._contexts = {tls: context for tls, context in self._contexts.items() if tls in known}
         for route in self._transports.keys() - routes:
             self._transports.pop(route).close()
@@ -95,20 +100,28 @@ class Sender:
     def client_transport(self, destination: Destination) -> ClientTransport:
         """Returns a transport for httpx whose requests are subject to the same rules as deliveries. Raises OSError."""
         context = self._context(destination.tls)
-        return ClientTransport(destination, context=context, resolver=self._resolver, pool=self.pool)
+        return ClientTransport(
+            destination, context=context, resolver=self._resolver, pool=self.pool, handshakes=self.handshakes
+        )
 
     async def send(
-        self, destination: Destination, headers: list[tuple[str, str]], body: bytes, expires_s: float = math.inf
+        self,
+        destination: Destination,
+        headers: list[tuple[str, str]],
+        body: bytes,
+        expires_s: float = math.inf,
+        wait: Wait | None = None,
     ) -> Result:
         """Sends `body`, byte for byte, with `headers` (ASCII), `Host` and `Content-Length`; follows no redirects.
 
         Returns an `Answer` when the response headers are complete and the body has ended, was cut off, or has reached
         4 KiB or the deadline. Returns a `Fault` if the network, the receiver or a policy prevented that. The deadline
-        is `destination.deadline_s` seconds and covers everything from DNS to the last byte read.
+        is `destination.deadline_s` seconds and covers everything from DNS to the last byte read, except for the time
+        that the request waits for this process's CPU. `wait` counts and limits that time.
 
-        Raises ShortageError if this process lacks a resource, and ExpiredError if the request could not be written
-        before `expires_s` (monotonic). Any other exception is a bug in the relay, except for CancelledError, after
-        which the connection is closed.
+        Raises ShortageError if this process lacks a resource, ExpiredError if the request could not be written before
+        `expires_s` (monotonic), and UnsentError if the replica stops first. Any other exception is a bug in the
+        relay, except for CancelledError, after which the connection is closed.
         """
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         try:
@@ -122,7 +135,12 @@ class Sender:
         head = f"{prepared.head}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
         try:
             return await prepared.transport.post(
-                head, body, connect_timeout_s=destination.connect_timeout_s, until_s=until_s, expires_s=expires_s
+                head,
+                body,
+                connect_timeout_s=destination.connect_timeout_s,
+                until_s=until_s,
+                wait=wait or Wait(destination),
+                expires_s=expires_s,
             )
         except TimeoutError as phase:
             return Fault(ErrorClass.DEADLINE, f"timed out after {destination.deadline_s} s {phase}")
@@ -154,8 +172,16 @@ class Sender:
         if route not in self._transports:
             secure = url.scheme == "https" or (proxy is not None and proxy.scheme == "https")
             context = self._context(tls) if secure else None
-            dialler = Dialler(url, proxy, context=context, policy=policy, resolver=self._resolver, pool=self.pool)
-            self._transports[route] = Transport(dialler, self.pool, destination.connection_max_age_s)
+            dialler = Dialler(
+                url,
+                proxy,
+                context=context,
+                policy=policy,
+                resolver=self._resolver,
+                pool=self.pool,
+                handshakes=self.handshakes,
+            )
+            self._transports[route] = Transport(dialler, self.pool, self.handshakes, destination.connection_max_age_s)
         return self._transports[route]
 
     async def load_authorities(self, tls: Tls) -> None:

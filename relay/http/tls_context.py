@@ -1,4 +1,4 @@
-"""Makes the TLS context of a destination from its files, and says why a file cannot be used."""
+"""Makes the TLS context of a destination from its files, and says why a file cannot be used or TLS is slow."""
 
 import contextlib
 import ssl
@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from relay.http.connection import reason
+from relay.http.sessions import SUPPORTED
 from relay.model.destination import Tls
 from relay.rules.pem import MAX_FILE_BYTES, files_of, pem_fault
 
@@ -24,6 +25,16 @@ def why_unusable(tls: Tls, error: OSError) -> str:
     """Return a sentence about the error of `tls_context`, with the file and the remedy if they can be found."""
     files = ", ".join(filter(None, (tls.ca_file, tls.client_certificate_file, tls.client_key_file)))
     return f"cannot use the TLS files {files}: {_file_fault(tls) or reason(error)}"
+
+
+def why_slow(openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes: bool = SUPPORTED) -> str | None:
+    """Return what makes new connections costly with this version of OpenSSL and this Python, if anything does."""
+    causes = []
+    if (3, 0) <= openssl < (3, 2):
+        causes.append(f"OpenSSL {openssl[0]}.{openssl[1]} is slow at reading certificates, unlike 3.2 and newer")
+    if not resumes:
+        causes.append("no TLS session is resumed with this Python, unlike 3.12.7, 3.13.1 and newer")
+    return " and ".join(causes) or None
 
 
 def _file_fault(tls: Tls) -> str | None:

@@ -10,10 +10,11 @@ from urllib.parse import parse_qsl, quote
 import httpx
 
 from relay import __version__
-from relay.errors import ShortageError
+from relay.errors import ShortageError, UnsentError
 from relay.http.client import ClientTransport
 from relay.http.dial import authority
 from relay.http.transport import Transport
+from relay.http.wait import Wait
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import OAuth2
 
@@ -47,15 +48,16 @@ class Tokens:
         # The transport has the time limit.
         self._client = httpx.AsyncClient(transport=transport, headers=headers, timeout=None, trust_env=False)  # noqa: S113
         self._loop = asyncio.get_running_loop()
-        self._fetching: asyncio.Task[str | Fault | ShortageError] | None = None
+        self._fetching: asyncio.Task[str | Fault | ShortageError | UnsentError] | None = None
         self._token = ""
         self._lifetime_s = math.inf
         self._expires_s = self._renew_s = self._refused_s = -math.inf
 
-    async def get(self, until_s: float) -> str | Fault:
+    async def get(self, until_s: float, wait: Wait) -> str | Fault:
         """Return a valid token. If there is none, wait for it until the loop's clock reaches `until_s`.
 
-        Raises ShortageError if this process lacks a resource to ask for it.
+        The time for which the request for it waits for the replica's CPU is added to `wait`, and so to `until_s`.
+        Raises ShortageError if this process lacks a resource to ask for it, and UnsentError if the replica stops.
         """
         now_s = self._loop.time()
         if now_s < min(self._renew_s, self._expires_s):
@@ -63,13 +65,18 @@ class Tokens:
         fetching = self._fetching = self._fetching or self._loop.create_task(self._fetch())
         if now_s < self._expires_s:
             return self._token
-        try:
-            async with asyncio.timeout_at(until_s):
-                fetched = await asyncio.shield(fetching)
-        except TimeoutError:
-            return self._fault("no response before the deadline")
+        while not fetching.done():
+            if (left_s := until_s + wait.spent_s - self._loop.time()) <= 0:
+                return self._fault("no response before the deadline")
+            before_s = self._transport.waited_s
+            await asyncio.wait([fetching], timeout=left_s)
+            wait.add(self._transport.waited_s - before_s)
+            wait.raise_if_over()
+        fetched = fetching.result()
         if isinstance(fetched, ShortageError):
             raise ShortageError(fetched.resource)
+        if isinstance(fetched, UnsentError):
+            raise UnsentError
         return fetched
 
     def refuse(self, token: str, status: int) -> bool:
@@ -91,15 +98,16 @@ class Tokens:
         """Close the connections, once a request that is open has ended."""
         self._transport.close()
 
-    async def _fetch(self) -> str | Fault | ShortageError:
+    async def _fetch(self) -> str | Fault | ShortageError | UnsentError:
         began_s = self._loop.time()
         try:
             found = _read(await self._request())
         except httpx.HTTPError as error:
             found = str(error)
-        except ShortageError as lack:  # returned, since nobody awaits the renewal of a token that is still valid
+        except (ShortageError, UnsentError) as ours:
+            # It is returned, since nobody awaits the renewal of a token that is still valid.
             self._renew_s = began_s + RETRY_S
-            return lack
+            return ours
         finally:
             self._fetching = None
         if isinstance(found, str):
@@ -135,23 +143,23 @@ class AuthorizedTransport:
         self._tokens = tokens
 
     async def post(
-        self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float, expires_s: float
+        self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float, wait: Wait, expires_s: float
     ) -> Result:
         """Send one request, and once more with a new token if the receiver refuses the first. Raises TimeoutError."""
 
         async def send(token: str) -> Result:
             filled = head.replace(_EMPTY, b"\r\nAuthorization: Bearer %b\r\n" % token.encode(), 1)
             result = await self._transport.post(
-                filled, body, connect_timeout_s=connect_timeout_s, until_s=until_s, expires_s=expires_s
+                filled, body, connect_timeout_s=connect_timeout_s, until_s=until_s, wait=wait, expires_s=expires_s
             )
             return result if isinstance(result, Fault) else Answer(result.status, result.headers, result.body, token)
 
-        token = await self._tokens.get(until_s)
+        token = await self._tokens.get(until_s, wait)
         if isinstance(token, Fault):
             return token
         result = await send(token)
         if isinstance(result, Answer) and self._tokens.refuse(token, result.status):
-            token = await self._tokens.get(until_s)
+            token = await self._tokens.get(until_s, wait)
             return token if isinstance(token, Fault) else await send(token)
         return result
 

@@ -4,18 +4,24 @@ import asyncio
 import math
 import random
 import time
+from collections import OrderedDict
 
 import httpx
 
-from relay.errors import ExpiredError
+from relay.errors import ExpiredError, ShortageError
 from relay.http.connection import Connection
 from relay.http.dial import Dialler
+from relay.http.handshakes import Handshakes
 from relay.http.pool import Pool
 from relay.http.tunnel import credentials
+from relay.http.wait import Wait
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 
 IDLE_S = 30.0  # an idle connection is closed after this time
 AGE_JITTER = 0.2  # so that the connections of a burst are not all replaced at the same time, again and again
+# A receiver that had to wait this long for our side of a handshake may have given up, so it is not charged with these.
+LATE_S = 0.1
+_OF_GIVING_UP = frozenset({ErrorClass.TLS, ErrorClass.WRITE, ErrorClass.READ})
 
 
 class Transport:
@@ -23,28 +29,38 @@ class Transport:
 
     A request takes an idle connection or opens a new one, for which `pool` may close an idle one to another host. A
     connection older than `max_age_s` is not used again, so that the host name is resolved regularly even under constant
-    load.
+    load. While a request waits for its turn at `handshakes`, it takes any connection that becomes idle instead.
     """
 
-    def __init__(self, dialler: Dialler, pool: Pool, max_age_s: float) -> None:
+    def __init__(self, dialler: Dialler, pool: Pool, handshakes: Handshakes, max_age_s: float) -> None:
         self._loop = asyncio.get_running_loop()
         self._dialler = dialler
         self._pool = pool
+        self._handshakes = handshakes
         self._max_age_s = max_age_s
         # The loop's time since which each connection is idle. The last one used is reused first, so the surplus
         # connections of a burst stay at the front until they are closed.
         self._idle: dict[Connection, float] = {}
+        self._in_line: OrderedDict[asyncio.Future[Connection | None], None] = OrderedDict()
         self._sweep: asyncio.TimerHandle | None = None
         self._closed = False
 
     async def post(
-        self, head: bytes, body: bytes, *, connect_timeout_s: float, until_s: float, expires_s: float = math.inf
+        self,
+        head: bytes,
+        body: bytes,
+        *,
+        connect_timeout_s: float,
+        until_s: float,
+        wait: Wait,
+        expires_s: float = math.inf,
     ) -> Result:
         """Send one request; return the response, or a fault if there is none.
 
-        Raises TimeoutError with the phase as its text when the loop's clock reaches `until_s`, and ShortageError if
-        this process lacks a resource. If the call is cancelled, its connection is closed. Raises ExpiredError instead
-        of writing the request once `time.monotonic()` has reached `expires_s`.
+        Raises TimeoutError with the phase as its text when the loop's clock reaches `until_s` plus the time that `wait`
+        has spent, and ShortageError if this process lacks a resource. If the call is cancelled, its connection is
+        closed. Raises ExpiredError instead of writing the request once `time.monotonic()` has reached `expires_s`, and
+        UnsentError if it still waits for its turn when the replica stops.
         """
         # The other tasks that are ready build their requests first, and then all of them write. Alternating between
         # Python and the kernel for each request takes a tenth more CPU time.
@@ -54,22 +70,68 @@ class Transport:
         idle = self._take()
         self._pool.busy += 1
         try:
+            if idle is None and self._dialler.secure:
+                idle = await self._idle_or_admitted(wait, expires_s)
             if idle is not None:
-                result = await idle.post(head, body, until_s)
+                result = await idle.post(head, body, until_s + wait.spent_s)
                 if idle.answered or isinstance(result, Answer):
                     return self._keep(idle, result)
                 # The connection was lost without any response; most likely the receiver's keep-alive timeout expired
                 # at this moment. The receiver may still have read the request, but repeating it is safe because the
                 # idempotency key is the same (RFC 9110, section 9.2.2).
-            fresh = await self._connect(connect_timeout_s, until_s)
-            if isinstance(fresh, Fault):
-                return fresh
-            if time.monotonic() >= expires_s:
-                fresh.close()
-                raise ExpiredError
-            return self._keep(fresh, await fresh.post(head, body, until_s))
+                if self._dialler.secure:
+                    await self._handshakes.admission(self._loop.create_future(), wait)
+            while True:
+                sessions = self._dialler.sessions
+                result = await self._post_fresh(head, body, connect_timeout_s, until_s, wait, expires_s)
+                # If a session may have caused the fault, the peer is offered none now, so it costs no attempt.
+                if isinstance(result, Answer) or self._dialler.sessions >= sessions:
+                    return result
         finally:
             self._pool.busy -= 1
+
+    async def _post_fresh(
+        self, head: bytes, body: bytes, connect_timeout_s: float, until_s: float, wait: Wait, expires_s: float
+    ) -> Result:
+        before_s = wait.spent_s
+        fresh = await self._connect(connect_timeout_s, until_s + before_s, wait)
+        if isinstance(fresh, Fault):
+            result: Result = fresh
+        else:
+            self._require_in_time(fresh, wait, expires_s)
+            result = self._keep(fresh, await fresh.post(head, body, until_s + wait.spent_s))
+        if isinstance(result, Fault) and result.error_class in _OF_GIVING_UP and wait.spent_s - before_s > LATE_S:
+            raise ShortageError("CPU time")
+        return result
+
+    async def _idle_or_admitted(self, wait: Wait, expires_s: float) -> Connection | None:
+        """Return a connection that has become idle, or None when a new one may be opened."""
+        while True:
+            place: asyncio.Future[Connection | None] = self._loop.create_future()
+            self._in_line[place] = None
+            try:
+                idle = await self._handshakes.admission(place, wait)
+            except asyncio.CancelledError:
+                if not place.cancelled() and place.exception() is None and (idle := place.result()):
+                    idle.close()
+                raise
+            finally:
+                self._in_line.pop(place, None)
+            if idle is None:
+                return None
+            if not idle.closed:
+                self._require_in_time(idle, wait, expires_s)
+                return idle
+
+    def _require_in_time(self, connection: Connection, wait: Wait, expires_s: float) -> None:
+        """Close the connection and raise if it is too late to write the request."""
+        try:
+            if time.monotonic() >= expires_s:
+                raise ExpiredError
+            wait.raise_if_over()
+        except (ExpiredError, ShortageError):
+            connection.close()
+            raise
 
     def close(self) -> None:
         """Close idle connections now, and the others when their requests have ended."""
@@ -93,12 +155,21 @@ class Transport:
     def _keep(self, connection: Connection, result: Result) -> Result:
         if self._closed:
             connection.close()
-        elif not connection.closed:
+        elif not connection.closed and not (self._in_line and self._hand_on(connection)):
             self._idle[connection] = self._loop.time()
             self._pool.idle[connection] = None
             if self._sweep is None:
                 self._sweep = self._loop.call_later(IDLE_S, self._close_idle)
         return result
+
+    def _hand_on(self, connection: Connection) -> bool:
+        """Give a connection to the request that has waited longest for a new one; return whether there was any."""
+        while self._in_line and self._loop.time() <= connection.old_at_s:
+            place, _ = self._in_line.popitem(last=False)
+            if not place.done():
+                place.set_result(connection)
+                return True
+        return False
 
     def _close_idle(self) -> None:
         self._sweep = None
@@ -115,13 +186,12 @@ class Transport:
         self._idle.pop(connection, None)
         self._pool.idle.pop(connection, None)
 
-    async def _connect(self, connect_timeout_s: float, until_s: float) -> Connection | Fault:
+    async def _connect(self, connect_timeout_s: float, until_s: float, wait: Wait) -> Connection | Fault:
         if self._pool.make_room():
             await asyncio.sleep(0)  # the event loop closes the sockets in its next turn
         connect_until_s = self._loop.time() + connect_timeout_s
         try:
-            async with asyncio.timeout_at(min(connect_until_s, until_s)):
-                connection = await self._dialler.connect()
+            connection = await wait.limited(self._dialler.connect(wait), min(connect_until_s, until_s))
         except TimeoutError:
             if until_s <= connect_until_s:
                 raise TimeoutError("while connecting") from None

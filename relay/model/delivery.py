@@ -181,7 +181,7 @@ class Settlement:
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
     status of the `answer`, and a `discarded` one the `discard` that a rule has decided. An attempt at an
-    endpoint has its `health`.
+    endpoint has its `health`. It may wait `linger_s` seconds for others, with which it then shares a statement.
     """
 
     job: Job
@@ -196,6 +196,7 @@ class Settlement:
     answer: int | None = None
     discard: Discard | None = None
     health: Health | None = None
+    linger_s: float = field(default=0.0, compare=False)
 
     @property
     def run_at_offset_s(self) -> float:
@@ -223,6 +224,7 @@ class Settlement:
             self.answer,
             self.discard,
             self.health,
+            self.linger_s,
         )
 
 

@@ -17,6 +17,7 @@ from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.errors import ConfigError, DatabaseUnavailableError
 from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
+from relay.http.tls_context import why_slow
 from relay.model.destination import Destination, PrivateKey
 from relay.operator.backfill_state import Backfill, all_backfills
 from relay.operator.endpoints import checkup
@@ -65,7 +66,7 @@ async def check(path: Path | None, *, compare_schema: bool = False) -> AsyncIter
             yield Finding("configuration", "fault", line)
     for sentence in warnings(settings):
         yield Finding("configuration", "warning", sentence)
-    for finding in _connections(settings, destinations):
+    for finding in (*_connections(settings, destinations), *_tls(settings)):
         yield finding
     for each in destinations:
         for finding in _notes(each):
@@ -112,6 +113,12 @@ def _connections(settings: Settings, destinations: Sequence[Destination]) -> lis
     budget = obtain_budget(setting, pool_size=settings.database.pool_size)
     too_low = [Finding("connections", "warning", sentence) for sentence in budget.warnings(setting, destinations)]
     return too_low or [Finding("connections", "ok", budget.sentence)]
+
+
+def _tls(settings: Settings) -> Iterator[Finding]:
+    if settings.endpoints.is_present and (why := why_slow()):
+        advice = "most events for endpoints need a new connection, so plan more CPU time or use the image"
+        yield Finding("tls", "ok", f"{why}; {advice} (docs/deploy/sizing.md)")
 
 
 def _notes(each: Destination) -> Iterator[Finding]:

@@ -1,14 +1,17 @@
 """Makes one attempt: builds the request, sends it, and decides from the answer what becomes of the job."""
 
 import logging
+import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from relay.errors import ExpiredError
+from relay.config.cross_checks import LEASE_MARGIN_S
+from relay.errors import UnsentError
 from relay.http.shortage import shortage
+from relay.http.wait import Wait
 from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.rules.classify import requested_wait_s
@@ -24,15 +27,21 @@ if TYPE_CHECKING:
 
 # After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
 _GONE_HOLD_S = 1.0
+# An attempt starts only if its lease outlasts the deadline by a margin. Waiting for the CPU may use one second of that.
+_SETTLE_S = LEASE_MARGIN_S - 1.0
+# Requests that wait in line for handshakes end one by one, and a settle for each would take a quarter of the CPU time.
+# So the outcome of such a request lingers for a share of the time that it has waited.
+_LINGERS_AFTER_S, _LINGER_SHARE, _LONGEST_LINGER_S = 0.02, 0.25, 0.05
 
-Send = Callable[[Destination, list[tuple[str, str]], bytes, float], Awaitable[Result]]
+Send = Callable[[Destination, list[tuple[str, str]], bytes, float, Wait], Awaitable[Result]]
 
 
 class Deliverer:
     """Makes attempts. Every failure is a returned value; only cancellation is raised.
 
     `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After. With `traces`,
-    each attempt has a span, and the receiver gets its context instead of the producer's.
+    each attempt has a span, and the receiver gets its context instead of the producer's. `remaining_s` returns how
+    long a job's lease still lasts, which limits how long its attempt may wait for the replica's CPU.
     """
 
     def __init__(
@@ -42,9 +51,11 @@ class Deliverer:
         traces: "Traces | None" = None,
         *,
         epoch_s: Callable[[], float] = time.time,
+        remaining_s: Callable[[Job], float] = lambda _job: math.inf,
     ) -> None:
         self._send = send
         self._epoch_s = epoch_s
+        self._remaining_s = remaining_s
         self._rng = rng
         self._traces = traces
 
@@ -61,12 +72,13 @@ class Deliverer:
     async def _attempt(self, job: Job, destination: Destination, attempt: "Attempt | None") -> AttemptResult:
         started_s = time.monotonic()
         now_epoch_s = self._epoch_s()
+        wait = Wait(destination, self._remaining_s(job) - destination.deadline_s - _SETTLE_S, job.due_s)
         try:
             span = (attempt.traceparent, attempt.tracestate) if attempt else ()
             sent = headers(job, destination, int(now_epoch_s), *span)
-            result = await self._send(destination, sent, job.body, expires_s(job, destination))
-        except ExpiredError:
-            # The job waits again, and is discarded as every waiting job is.
+            result = await self._send(destination, sent, job.body, expires_s(job, destination), wait)
+        except UnsentError:
+            # The job waits again. If it has expired, it is discarded as every waiting job is.
             return _released(job, "neutral", attempt)
         except Exception as bug:  # noqa: BLE001 - a bug of the relay fails this attempt, not the replica
             if lack := shortage(bug):
@@ -85,15 +97,18 @@ class Deliverer:
             result = Fault(ErrorClass.INTERNAL, f"{type(bug).__name__} in the relay; its log has the traceback")
         if destination.tenancy is not None:
             result = concealed(result)
+        waited_s = wait.spent_s
         settlement = decide(
             job,
             result,
             destination,
             # A timeout is noticed a little late, which histograms would show as much longer than the deadline.
-            duration_s=min(time.monotonic() - started_s, destination.deadline_s),
+            duration_s=min(time.monotonic() - started_s - waited_s, destination.deadline_s),
             rng=self._rng.random(),
             now_epoch_s=now_epoch_s,
         )
+        if waited_s > _LINGERS_AFTER_S:
+            settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
         ended = judged(_ended(settlement, result, now_epoch_s), result, destination)
         return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
 

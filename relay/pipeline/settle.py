@@ -34,6 +34,9 @@ class Settler:
         self._store = store
         self._on_settled = on_settled
         self._queue: deque[Settlement] = deque()
+        # Settlements that join the queue with the next one that may not linger, or at that time.
+        self._lingering: list[Settlement] = []
+        self._lingering_until_s = math.inf
         # Settlements of rows that another session had locked, each with the time of its next try.
         self._postponed: deque[tuple[float, Settlement]] = deque()
         self._tried_postponed = False
@@ -44,9 +47,21 @@ class Settler:
         self._writing = False
         self._stepped = asyncio.Event()
 
-    def put(self, settlement: Settlement) -> None:
-        """Queues a settlement for the next step."""
+    def put(self, settlement: Settlement) -> bool:
+        """Queues a settlement. Returns whether the next step is due sooner than planned."""
+        if settlement.linger_s:
+            self._lingering.append(settlement)
+            planned_s = self._lingering_until_s
+            self._lingering_until_s = min(planned_s, time.monotonic() + settlement.linger_s)
+            return self._lingering_until_s < planned_s
+        if self._lingering:
+            self._queue_lingering()
         self._queue.append(settlement)
+        return True
+
+    def _queue_lingering(self) -> None:
+        self._queue.extend(self._lingering)
+        self._lingering, self._lingering_until_s = [], math.inf
 
     def put_unread(self, locked_by: str) -> None:
         """Releases the jobs of a statement whose result was not read; after a moment, since it may still commit."""
@@ -55,7 +70,7 @@ class Settler:
     @property
     def empty(self) -> bool:
         """Whether every settlement is written."""
-        return not (self._queue or self._postponed or self._unread or self._writing)
+        return not (self._queue or self._lingering or self._postponed or self._unread or self._writing)
 
     def hold_back(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
         """Wraps the step `claim`, so that it first waits while more than two batches of outcomes are queued.
@@ -79,6 +94,8 @@ class Settler:
 
     async def step(self) -> float:
         """Writes one batch; returns the seconds until the next one may be due."""
+        if time.monotonic() >= self._lingering_until_s:
+            self._queue_lingering()
         batch, patient = self._next_batch()
         self._writing = bool(batch)
         # Discards have a statement of their own.
@@ -110,7 +127,7 @@ class Settler:
         if self._queue:
             return 0.0
         next_s = min((each[0][0] for each in (self._postponed, self._unread) if each), default=math.inf)
-        return max(0.0, next_s - time.monotonic())
+        return max(0.0, min(next_s, self._lingering_until_s) - time.monotonic())
 
     async def _queue_unread(self) -> None:
         now_s = time.monotonic()

@@ -27,7 +27,10 @@ from relay.pipeline.endpoints.scout import EndpointScout
 
 
 class Endpoints:
-    """The arguments are those of `Dispatcher`, `ClaimPolicy` and `Claimer`. `wake_loop` wakes a loop of the replica."""
+    """The arguments are those of `Dispatcher`, `ClaimPolicy`, `Claimer` and `EndpointScout`.
+
+    `wake_loop` wakes a loop of the replica.
+    """
 
     def __init__(
         self,
@@ -46,6 +49,7 @@ class Endpoints:
         epoch_s: Callable[[], float],
         payload_budget_bytes: int,
         connection_budget: int,
+        congested: Callable[[], bool],
         rng: random.Random,
     ) -> None:
         self._policy = policy
@@ -89,6 +93,7 @@ class Endpoints:
             seal=self._seal,
             write_flag=lambda found: claimer.write_flag(found=found),
             on_chores=lambda: wake_loop("endpoint_chores"),
+            congested=congested,
         )
         #: The steps of the loops "endpoint_claim" and "endpoint_scout".
         self.claim: Callable[[], Awaitable[float]] = claimer.step

@@ -47,7 +47,7 @@ from relay.pipeline.claim.glance import Glance
 from relay.pipeline.claim.policy import ClaimPolicy
 from relay.pipeline.claim.scout import Scout
 from relay.pipeline.deliver import Deliverer
-from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.dispatch import Deliver, Dispatcher
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.listen import Listener
 from relay.pipeline.settle import Settler
@@ -121,7 +121,7 @@ class Replica:
         self._dispatcher = Dispatcher(
             self.destinations,
             group=self._group,
-            deliver=Deliverer(sender.send, rng, traces, epoch_s=self.clock.epoch_s).deliver,
+            deliver=self._deliver_with(sender, rng),
             settle=self._on_outcome,
             remaining_s=self._leases.remaining_s,
             wake=self._wake_destination,
@@ -216,7 +216,7 @@ class Replica:
                 store=self._store,
                 flag=flag,
                 group=self._group,
-                deliver=Deliverer(endpoint_sender.send, rng, traces, epoch_s=self.clock.epoch_s).deliver,
+                deliver=self._deliver_with(endpoint_sender, rng),
                 on_claimed=self._on_claimed,
                 settle=self._on_outcome,
                 remaining_s=self._leases.remaining_s,
@@ -224,6 +224,7 @@ class Replica:
                 epoch_s=self.clock.epoch_s,
                 payload_budget_bytes=payload_budget_bytes,
                 connection_budget=endpoint_sender.pool.size,
+                congested=lambda: endpoint_sender.handshakes.waiting > 0,
                 rng=rng,
             )
             keeper = EndpointKeeper(database, self._store, discards, policy, self._retention, actor=locked_by, rng=rng)
@@ -251,6 +252,7 @@ class Replica:
                 self.loops,
                 tasks,
                 dispatchers=self._dispatchers,
+                senders=self._senders,
                 settler=self._settler,
                 sample=self.sampler.step,
                 drain_s=self._settings.replica.drain_s,
@@ -318,13 +320,20 @@ class Replica:
         with contextlib.suppress(*ERRORS):
             await self._fleet.leave(idle=self._claim_policy.idle)
 
+    def _deliver_with(self, sender: Sender, rng: random.Random) -> Deliver:
+        epoch_s, remaining_s = self.clock.epoch_s, self._leases.remaining_s
+        return Deliverer(sender.send, rng, self._traces, epoch_s=epoch_s, remaining_s=remaining_s).deliver
+
     def _connections(self) -> Connections:
-        pools = [each.pool for each in self._senders]
+        pools, handshakes = [each.pool for each in self._senders], [each.handshakes for each in self._senders]
         return Connections(
             budget=sum(each.size for each in pools),
             busy=sum(each.busy for each in pools),
             idle=sum(len(each.idle) for each in pools),
             waiting=self._dispatcher.slots.waiting,
+            waiting_handshakes=sum(each.waiting for each in handshakes),
+            full_handshakes=sum(each.full for each in handshakes),
+            resumed_handshakes=sum(each.resumed for each in handshakes),
         )
 
     def _retention(self) -> RetentionSection:
@@ -377,8 +386,8 @@ class Replica:
 
     def _on_outcome(self, settlement: Settlement) -> None:
         self._tally.ended(settlement)
-        self._settler.put(settlement)
-        self.wake("settle")
+        if self._settler.put(settlement):
+            self.wake("settle")
 
     def _on_unread(self, locked_by: str) -> None:
         self._settler.put_unread(locked_by)

@@ -10,6 +10,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from relay.database.connection.faults import ERRORS
+from relay.http.sender import Sender
 from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.settle import Settler
 from relay.runtime.loop import Loop
@@ -29,6 +30,7 @@ async def stop(
     tasks: Mapping[str, asyncio.Task[None]],
     *,
     dispatchers: Collection[Dispatcher],
+    senders: Collection[Sender],
     settler: Settler,
     sample: Callable[[], Awaitable[object]],
     drain_s: float,
@@ -46,6 +48,9 @@ async def stop(
         tasks["listen"].cancel()
     for dispatcher in dispatchers:
         dispatcher.stop()
+    # A request that got its connection only late in the drain might be cut off, and then be sent twice.
+    for sender in senders:
+        sender.handshakes.stop()
     # The claim under way may still bring jobs, which the dispatcher releases.
     await asyncio.wait([tasks["claim"]], timeout=drain_s)
     tasks["claim"].cancel()

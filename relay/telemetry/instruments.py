@@ -36,6 +36,9 @@ class Connections:
     busy: int
     idle: int
     waiting: int
+    waiting_handshakes: int
+    full_handshakes: int
+    resumed_handshakes: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +115,11 @@ def _slots(name: str, meaning: str, of: Callable[[Slots], int]) -> Instrument:
 
 def _connections(name: str, unit: str, meaning: str, of: Callable[[Connections], int]) -> Instrument:
     return Instrument("gauge", name, unit, (), meaning, lambda sources: [((), of(sources.connections()))])
+
+
+def _handshakes(sources: Sources) -> Values:
+    connections = sources.connections()
+    return [(("full",), connections.full_handshakes), (("resumed",), connections.resumed_handshakes)]
 
 
 def _pool(name: str, unit: str, meaning: str, key: str) -> Instrument:
@@ -291,6 +299,20 @@ INSTRUMENTS = (
     _connections("relay.connections.idle", "{connection}", "Connections that are kept alive.", lambda c: c.idle),
     _connections(
         "relay.connections.waiting", "{destination}", "Destinations in line for a connection.", lambda c: c.waiting
+    ),
+    Instrument(
+        "counter",
+        "relay.handshakes",
+        "{handshake}",
+        ("outcome",),
+        "Completed TLS handshakes with receivers and proxies: `full`, or `resumed` from a session.",
+        _handshakes,
+    ),
+    _connections(
+        "relay.handshakes.waiting",
+        "{request}",
+        "Requests that wait for their turn to open a TLS connection.",
+        lambda c: c.waiting_handshakes,
     ),
     _pool("relay.pool.connections", "{connection}", "Connections to the database.", "pool_size"),
     _pool("relay.pool.limit", "{connection}", "Maximum number of connections: database.pool_size.", "pool_max"),

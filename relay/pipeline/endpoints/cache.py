@@ -23,6 +23,8 @@ from relay.telemetry import event
 # Endpoints without work are dropped beyond this number, or after this time.
 _MOST_KEPT = 2_048
 _KEPT_S = 60.0
+# Thousands may be busy. One trim passes over so many of them, and the next one continues behind these.
+_BUSY_IN_A_TRIM = 200
 # Thousands of endpoints may lack the same key, so the log names only one of them in this time.
 _LOGGED_EVERY_S = 60.0
 
@@ -126,7 +128,7 @@ class EndpointCache:
         now_s, surplus = time.monotonic(), len(self._used_s) - _MOST_KEPT
         dropped, busy = list[str](), list[str]()
         for name, used_s in self._used_s.items():
-            if len(dropped) >= surplus and now_s - used_s < _KEPT_S:
+            if len(busy) >= _BUSY_IN_A_TRIM or (len(dropped) >= surplus and now_s - used_s < _KEPT_S):
                 break
             (busy if len(dropped) >= surplus - self._most_busy and self._is_busy(name) else dropped).append(name)
         for name in busy:

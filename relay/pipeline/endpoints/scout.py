@@ -29,6 +29,9 @@ _WALKED = 1_000
 # No endpoint is loaded while so many wait for their claim, and no probe taken while so many wait for its end.
 _AT_ONCE = 200
 _MOST_PROBES = 200
+# To load and claim for 200 endpoints stops the event loop for tens of milliseconds. That gains nothing while requests
+# already wait for handshakes, and one event for all tenants would do it many times in a row.
+_AT_ONCE_IF_CONGESTED = 20
 _NO_ROOM_S = 0.005
 # The walk finds those that do not fit.
 _MOST_WANTED = 2_000
@@ -55,7 +58,8 @@ class EndpointScout:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
 
     `seal` encrypts endpoints that were written in SQL, `write_flag` gets whether a poll has found jobs, and `on_chores`
-    is called when a replica has to look after the jobs of an endpoint.
+    is called when a replica has to look after the jobs of an endpoint. `congested` returns whether requests wait for
+    their turn to open a connection.
     """
 
     def __init__(
@@ -68,6 +72,7 @@ class EndpointScout:
         seal: Callable[[Sequence[str]], Awaitable[int]],
         write_flag: Callable[[bool], Awaitable[None]],
         on_chores: Callable[[], None],
+        congested: Callable[[], bool],
     ) -> None:
         self._store = store
         self._cache = cache
@@ -77,6 +82,7 @@ class EndpointScout:
         self._seal = seal
         self._write_flag = write_flag
         self._on_chores = on_chores
+        self._congested = congested
         # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
         self._wanted: dict[str, None] = {}
         self._walked: dict[str, bool] = {}
@@ -118,9 +124,10 @@ class EndpointScout:
             await self._poll_and_plan()
         if time.monotonic() >= self._next_walk_s and not self._walked:
             await self._walk()
-        room = _AT_ONCE - self._claims.due
+        at_once = _AT_ONCE_IF_CONGESTED if self._congested() else _AT_ONCE
+        room = at_once - self._claims.due
         # Waiting for more room gives larger batches.
-        if 0 < min(len(self._wanted) + len(self._walked), _AT_ONCE // 2) <= room:
+        if 0 < min(len(self._wanted) + len(self._walked), at_once // 2) <= room:
             await self._load_found(room)
         self._cache.trim()
         if self._wanted or self._walked:

@@ -75,6 +75,25 @@ async def test_one_batch_writes_all_queued_outcomes(harness: Harness, connection
     assert harness.batches == 1
 
 
+async def test_outcomes_that_may_linger_share_the_batch_of_the_next_one_that_may_not(harness, connection) -> None:
+    await insert(connection, 3)
+    *early, last = await claim(harness.store, 3)
+    assert [harness.settler.put(Settlement(each, "done", linger_s=600)) for each in early] == [True, False]
+    assert 0 < await harness.settler.step() <= 600
+    assert (harness.batches, harness.settler.empty) == (0, False)
+    assert harness.settler.put(Settlement(last, "done"))
+    assert await harness.settler.step() == float("inf")
+    assert (harness.batches, list(harness.written)) == (1, [each.id for each in (*early, last)])
+
+
+async def test_an_outcome_that_may_linger_is_written_without_another(harness: Harness, connection: Connection) -> None:
+    await insert(connection, 1)
+    [only] = await claim(harness.store, 1)
+    harness.settler.put(Settlement(only, "done", linger_s=0.01))
+    await run_beside(harness, lambda: harness.until(lambda: harness.batches == 1))
+    assert await statuses(connection) == ["done"]
+
+
 async def test_claims_wait_while_more_than_two_batches_are_queued(harness: Harness) -> None:
     async def claim_nothing() -> float:
         return 0.0

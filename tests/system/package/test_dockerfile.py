@@ -17,9 +17,14 @@ def test_hadolint_finds_nothing() -> None:
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
+def test_the_base_image_is_no_debian_with_a_slow_openssl() -> None:
+    [release] = re.findall(r"^FROM python:[\d.]+-slim-(\w+)@", DOCKERFILE, re.MULTILINE)
+    assert release not in {"bullseye", "bookworm"}
+
+
 def test_only_one_image_is_pulled_and_by_its_digest() -> None:
     images = re.findall(r"^FROM (\S+)", DOCKERFILE, re.MULTILINE)
-    assert re.fullmatch(r"python:[\d.]+-slim@sha256:[0-9a-f]{64}", images[0])
+    assert re.fullmatch(r"python:[\d.]+-slim-\w+@sha256:[0-9a-f]{64}", images[0])
     assert set(images[1:]) == {"python"}
 
 

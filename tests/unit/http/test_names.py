@@ -82,8 +82,8 @@ async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender,
         while len(names.asked) < 100:
             await asyncio.sleep(0)
         assert isinstance(await send(sender, receiver, "good.test"), Answer)
-        looking = [thread for thread in threading.enumerate() if thread.name.startswith("dns hangs.")]
-        assert len(looking) == 100
+        looking = [thread for thread in threading.enumerate() if thread.name == "dns"]
+        assert len(looking) >= 100
         assert all(thread.daemon for thread in looking)
         names.released.set()
         assert all(isinstance(result, Answer) for result in await asyncio.gather(*hanging))
@@ -103,7 +103,7 @@ async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
     async with receiving(keep_answering) as receiver:
         await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
         names.released.set()
-        while any(thread.name == "dns hangs.0.test" for thread in threading.enumerate()):
+        while sender._resolver._running:
             await asyncio.sleep(0)
         await asyncio.sleep(0)
     gc.collect()

@@ -14,6 +14,7 @@ import pytest
 import trustme
 
 from relay.http.sender import Sender
+from relay.http.tls_context import why_slow
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
 from tests.unit.http.receiver import HEADERS, Connection, Receiver, keep_answering, receiving
@@ -203,6 +204,12 @@ async def test_the_configured_minimum_version_is_enforced(sender: Sender, author
     server.maximum_version = ssl.TLSVersion.TLSv1_2
     detail = await refused(sender, server, Tls(ca_file=authority.file, minimum_version="1.3"))
     assert "VERSION" in detail
+
+
+@pytest.mark.parametrize(("openssl", "slow"), [((1, 1), False), ((3, 0), True), ((3, 1), True), ((3, 2), False)])
+def test_only_the_first_versions_of_openssl_3_are_called_slow(openssl: tuple[int, int], *, slow: bool) -> None:
+    assert ("OpenSSL" in (why_slow(openssl, resumes=True) or "")) is slow
+    assert "no TLS session is resumed" in why_slow(openssl, resumes=False)
 
 
 async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authority: Authority) -> None:

@@ -13,7 +13,7 @@ def at_rest(*names: str, slots: Sequence[Slots] = (), sample: Sequence[Gauge] = 
         leases_lost=lambda: 0,
         lanes_healed=lambda: 0,
         slots=lambda: slots,
-        connections=lambda: Connections(8, 0, 0, 0),
+        connections=lambda: Connections(8, 0, 0, 0, 0, 0, 0),
         behind_s=list,
         pool=lambda: dict.fromkeys(("pool_size", "pool_max", "pool_available", "requests_waiting"), 0),
         sample=lambda: sample,

@@ -1,0 +1,88 @@
+"""TLS sessions, with which the next connection to an origin needs neither certificates nor signatures."""
+
+import functools
+import ssl
+import sys
+import time
+from collections import OrderedDict
+from collections.abc import Container
+from typing import Any, NamedTuple
+
+#: Earlier versions of Python leak 6 KiB each time a session is read (gh-116810), so nothing is resumed there.
+SUPPORTED = sys.version_info >= (3, 13, 1) or (3, 12, 7) <= sys.version_info < (3, 13)
+#: How long the verification of a certificate stands for the sessions that descend from its handshake.
+VERIFIED_S = 3_600.0
+
+
+class Peer(NamedTuple):
+    """Whom a session belongs to. OpenSSL checks neither the host nor the authorities when it resumes one."""
+
+    context: ssl.SSLContext
+    host: str
+    port: int
+
+
+class Verification:
+    """The chain of certificates that a full handshake has just verified."""
+
+    def __init__(self, tls: ssl.SSLObject) -> None:
+        self._at_epoch_s = time.time()
+        # The public method, new in Python 3.13, returns bytes that the standard library cannot parse.
+        self._chain: list[Any] = tls._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # noqa: SLF001
+
+    @functools.cached_property
+    def until_epoch_s(self) -> float:
+        """When a full handshake is due again. It is read late, since most hosts get no second connection in time."""
+        expiries = (ssl.cert_time_to_seconds(each.get_info()["notAfter"]) for each in self._chain)
+        try:
+            return min(self._at_epoch_s + VERIFIED_S, *expiries)
+        except (ssl.SSLError, ValueError):  # Python cannot decode every field that OpenSSL accepts
+            return self._at_epoch_s
+
+
+class Session(NamedTuple):
+    """What OpenSSL needs to resume, and the verification on which it rests."""
+
+    state: ssl.SSLSession
+    verification: Verification
+
+
+class Sessions:
+    """The latest session of each of the `most` peers that were connected to last."""
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+        # A number in place of a session is the time until which the peer is offered none.
+        self._kept: OrderedDict[Peer, Session | float] = OrderedDict()
+
+    def get(self, peer: Peer) -> Session | None:
+        """Return the session to offer. The clock is the system's, as in OpenSSL's own check of a certificate."""
+        kept = self._kept.get(peer)
+        until_epoch_s = kept.verification.until_epoch_s if isinstance(kept, Session) else kept
+        if until_epoch_s is not None and time.time() >= until_epoch_s:
+            del self._kept[peer]
+            return None
+        return kept if isinstance(kept, Session) else None
+
+    def keep(self, peer: Peer, offered: Session | None, tls: ssl.SSLObject) -> None:
+        """Keep the session of a connection on which the peer has answered; with TLS 1.3, its ticket comes that late."""
+        if not SUPPORTED or isinstance(self._kept.get(peer), float) or (state := tls.session) is None:
+            return
+        if state.has_ticket or (state.id and tls.version() != "TLSv1.3"):
+            verification = offered.verification if offered and tls.session_reused else Verification(tls)
+            self._put(peer, Session(state, verification))
+
+    def suspend(self, peer: Peer) -> None:
+        """Offer the peer no session for a while. Some servers fail on a session instead of ignoring it."""
+        self._put(peer, time.time() + VERIFIED_S)
+
+    def forget(self, contexts: Container[ssl.SSLContext]) -> None:
+        """Forget the sessions of contexts that are no longer used, which they would keep in memory."""
+        for peer in [each for each in self._kept if each.context in contexts]:
+            del self._kept[peer]
+
+    def _put(self, peer: Peer, value: Session | float) -> None:
+        self._kept[peer] = value
+        self._kept.move_to_end(peer)
+        if len(self._kept) > self._most:
+            self._kept.popitem(last=False)

@@ -1,0 +1,78 @@
+"""A replica whose requests wait in line for their TLS handshakes."""
+
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import httpx
+import pytest
+
+from relay.http.tls_context import why_slow
+from tests.conftest import Connection
+from tests.support.endpoints import KEY, SECTION
+from tests.support.ports import free_port
+from tests.support.replica import Installation, Replica
+from tests.support.table import value
+from tests.unit.http import receiver as raw
+from tests.unit.http.test_handshakes import answer_and_close
+from tests.unit.http.test_tls import Authority
+
+JOBS = 2_000
+
+
+class Storm:
+    """A replica that has claimed thousands of jobs for a receiver that closes each connection."""
+
+    replica: Replica
+
+    def __init__(self) -> None:
+        self.port = free_port()
+        self.requests = 0
+
+    async def answer(self, connection: raw.Connection) -> None:
+        await answer_and_close(connection)
+        self.requests += 1
+
+    async def until(self, metric: str, least: int) -> None:
+        async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
+            while True:
+                page = (await client.get(f"http://127.0.0.1:{self.port}/metrics")).text
+                if sum(map(float, re.findall(rf"^{metric}\S* (\S+)$", page, re.MULTILINE))) >= least:
+                    return
+
+
+@pytest.fixture
+async def storm(installation: Installation, connection: Connection, tmp_path: Path) -> AsyncIterator[Storm]:
+    authority, storm = Authority(tmp_path), Storm()
+    async with raw.receiving(storm.answer, tls=authority.server("127.0.0.1")) as receiver:
+        shop = {"url": f"https://127.0.0.1:{receiver.port}/", "tls": {"ca_file": authority.file}, "max_in_flight": JOBS}
+        installation.configure({"shop": {**shop, "connect_timeout_s": 60}}, web={"port": storm.port})
+        await connection.execute(
+            "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', 'shop', '{}' FROM generate_series(1, %s)",
+            (JOBS,),
+        )
+        storm.replica = await installation.start()
+        yield storm
+
+
+async def test_a_stop_releases_the_jobs_in_line_uncharged_and_unsent(storm: Storm, connection: Connection) -> None:
+    await storm.until("relay_handshakes_total", 1)
+    await storm.until("relay_handshakes_waiting", 200)
+    assert await storm.replica.stop() == 0
+    done = await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'done'")
+    released = await value(
+        connection, "SELECT count(*) FROM outbox.job WHERE status = 'pending' AND attempts = 0 AND claims > 0"
+    )
+    assert done == storm.requests
+    assert released > 0
+    assert await value(connection, "SELECT sum(attempts) FROM outbox.job") == done
+    assert storm.replica.logged("resources_exhausted") == []
+
+
+@pytest.mark.parametrize("endpoints", [False, True])
+async def test_check_mentions_slow_tls_only_with_endpoints(installation: Installation, *, endpoints: bool) -> None:
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure({}, **({"endpoints": SECTION} if endpoints else {}))
+    lines = (await installation.command("check")).output.splitlines()
+    expected = [why] if endpoints and (why := why_slow()) else []
+    assert [line.partition(" tls: ")[2].partition(";")[0] for line in lines if " tls: " in line] == expected

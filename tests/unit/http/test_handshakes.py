@@ -1,0 +1,249 @@
+"""New TLS connections take turns, and the time that they wait is held against no receiver."""
+
+import asyncio
+import gc
+import itertools
+import random
+import ssl
+import time
+import weakref
+from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from relay.errors import ShortageError, UnsentError
+from relay.http import secure
+from relay.http.sender import Sender
+from relay.http.wait import Wait
+from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
+from relay.model.destination import Destination, OAuth2, Tenancy, Tls
+from relay.pipeline.deliver import Deliverer
+from relay.rules import handshake_pace
+from relay.rules.handshake_pace import MOST_IN_A_TURN
+from tests.integration.telemetry.traces.test_sampling import job
+from tests.unit.http.receiver import HEADERS, Connection, Handler, keep_answering, receiving
+from tests.unit.http.test_tls import Authority
+
+LAST = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"
+TOKEN = b'{"access_token": "abc"}'
+DEADLINE_S = 2.0
+NEVER_S = 1e6
+
+
+async def answer_and_close(connection: Connection) -> None:
+    await connection.request()
+    await connection.write(LAST % (len(TOKEN), TOKEN))
+
+
+class Site:
+    """A receiver with TLS whose `handler` may be replaced."""
+
+    def __init__(self, authority: Authority) -> None:
+        self.tls = Tls(ca_file=authority.file)
+        self.handler: Handler = answer_and_close
+
+    def destination(self, name: str = "shop", **settings: object) -> Destination:
+        usual = {"url": f"https://127.0.0.1:{self.receiver.port}/", "tls": self.tls, "deadline_s": 60.0}
+        return replace(self.receiver.destination(**usual | {"connect_timeout_s": 60.0} | settings), name=name)
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    authority = Authority(tmp_path)
+    site = Site(authority)
+    async with receiving(lambda connection: site.handler(connection), tls=authority.server("127.0.0.1")) as receiver:  # noqa: PLW0108 - it may be replaced
+        site.receiver = receiver
+        yield site
+
+
+@pytest.fixture
+def slow(monkeypatch: pytest.MonkeyPatch, site: Site) -> Callable:
+    """Makes a sender that admits a connection every `cost_s` seconds, and has just admitted all that it may at once."""
+
+    async def make(cost_s: float) -> Sender:
+        monkeypatch.setattr(handshake_pace, "_FIRST_COST_S", cost_s)
+        monkeypatch.setattr(handshake_pace, "_WEIGHT", 0.0)
+        sender = Sender()
+        for _ in range(MOST_IN_A_TURN):
+            await sender.handshakes.admission(asyncio.Future(), Wait(site.destination()))
+        return sender
+
+    return make
+
+
+def post(sender: Sender, destination: Destination) -> asyncio.Task[Result]:
+    return asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}"))
+
+
+async def in_line(sender: Sender, requests: int) -> None:
+    async with asyncio.timeout(30):
+        while sender.handshakes.waiting < requests:
+            await asyncio.sleep(0)
+
+
+def occupy(sender: Sender, owner: str, seconds: float) -> None:
+    """Puts steps in line that keep the CPU busy for so long."""
+
+    def compute() -> None:
+        until_s = time.monotonic() + 0.01
+        while time.monotonic() < until_s:
+            pass
+
+    for _ in range(round(seconds / 0.01)):
+        sender.handshakes.run(owner, lambda: compute())  # noqa: PLW0108 - each needs a place of its own
+
+
+async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sender, site: Site) -> None:
+    requests, counts = asyncio.gather(*(post(sender, site.destination()) for _ in range(100))), [0]
+    while not requests.done():
+        counts.append(sender.handshakes.full + sender.handshakes.resumed)
+        await asyncio.sleep(0)
+    assert all(isinstance(each, Answer) for each in await requests)
+    assert counts[-1] == 100
+    assert max(after - before for before, after in itertools.pairwise(counts)) <= MOST_IN_A_TURN
+
+
+async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: Site) -> None:
+    busy = [post(sender, site.destination(f"ep.{n}", tenancy=Tenancy("busy", 1))) for n in range(100)]
+    await in_line(sender, 90)
+    assert isinstance(await post(sender, site.destination("ep.quiet", tenancy=Tenancy("quiet", 1))), Answer)
+    assert sum(each.done() for each in busy) < 50
+    await asyncio.gather(*busy)
+
+
+async def test_a_request_in_line_has_no_socket(slow: Callable, site: Site) -> None:
+    async with await slow(NEVER_S) as sender:
+        request = post(sender, site.destination())
+        await in_line(sender, 1)
+        request.cancel()
+        await asyncio.wait([request])
+        assert (site.receiver.connections, sender.handshakes.waiting, sender.pool.busy) == ([], 0, 0)
+
+
+async def test_the_wait_for_admission_counts_towards_no_time_limit(slow: Callable, site: Site) -> None:
+    async with await slow(DEADLINE_S + 0.5) as sender:
+        destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
+        assert isinstance(await post(sender, destination), Answer)
+
+
+async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: Site) -> None:
+    occupy(sender, "shop", DEADLINE_S + 0.5)
+    assert isinstance(await post(sender, site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)), Answer)
+
+
+async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(slow: Callable, site: Site) -> None:
+    async with await slow(DEADLINE_S + 0.5) as sender, receiving(keep_answering) as plain:
+        oauth2 = OAuth2(site.destination().url, "id", "secret")
+        destination = plain.destination(oauth2=oauth2, tls=site.tls, deadline_s=DEADLINE_S)
+        assert isinstance(await post(sender, destination), Answer)
+
+
+async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(slow: Callable, site: Site) -> None:
+    async with await slow(0.6) as sender, receiving(Connection.until_lost) as silent:
+        destination = site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1)
+        result = await post(sender, destination)
+    assert result == Fault(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
+
+
+async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(sender: Sender, site: Site) -> None:
+    async def give_up(connection: Connection) -> None:
+        connection.reset()
+
+    async with receiving(give_up) as impatient:
+        occupy(sender, "shop", 0.4)
+        with pytest.raises(ShortageError, match="CPU time"):
+            await post(sender, site.destination(url=f"https://127.0.0.1:{impatient.port}/"))
+
+
+async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(sender: Sender, site: Site) -> None:
+    async with receiving(Connection.until_lost) as silent:
+        occupy(sender, "shop", 0.4)
+        result = await post(sender, site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1))
+    assert isinstance(result, Fault)
+    assert result.error_class is ErrorClass.CONNECT
+
+
+async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(sender: Sender, site: Site, monkeypatch) -> None:
+    monkeypatch.setattr("relay.http.transport.LATE_S", NEVER_S)
+
+    async def flood(connection: Connection) -> None:
+        await connection.write(bytes(2**20))
+        await connection.until_lost()
+
+    async with receiving(flood) as flooding:
+        occupy(sender, "shop", 0.3)
+        result = await post(sender, site.destination(url=f"https://127.0.0.1:{flooding.port}/"))
+    assert isinstance(result, Fault)
+    assert result.detail.endswith("failed: the peer has sent far more than a handshake needs")
+
+
+async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sender: Sender, site: Site) -> None:
+    record = b"\x16\x03\x03\x40\x00" + bytes(0x4000)
+
+    async def drip(connection: Connection) -> None:
+        for byte in record:
+            await connection.write(bytes([byte]))
+            await asyncio.sleep(0)
+
+    async with receiving(drip) as dripping:
+        destination = site.destination(url=f"https://127.0.0.1:{dripping.port}/", connect_timeout_s=0.1)
+        results = await asyncio.gather(*(post(sender, destination) for _ in range(8)))
+    assert {each.detail for each in results} == {"timed out after 0.1 s while connecting (DNS, TCP, TLS)"}
+
+
+async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: Callable, site: Site) -> None:
+    destination, claimed = site.destination(), job(1, None)
+    async with await slow(NEVER_S) as sender:
+        deliverer = Deliverer(sender.send, random.Random(1), remaining_s=lambda _job: destination.deadline_s + 4.1)
+        result = await deliverer.deliver(claimed, destination)
+    assert result == AttemptResult(Settlement(claimed, "pending", charged=False), "shortage")
+    assert site.receiver.connections == []
+
+
+async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(slow: Callable, site: Site):
+    async with await slow(1.0) as sender:
+        began_s = time.monotonic()
+        settlement = (
+            await Deliverer(sender.send, random.Random(1)).deliver(job(1, None), site.destination())
+        ).settlement
+    assert settlement.duration_s + 0.25 < time.monotonic() - began_s
+    assert (settlement.status, settlement.linger_s) == ("done", 0.05)
+
+
+async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Callable, site: Site) -> None:
+    async with await slow(NEVER_S) as sender:
+        early = post(sender, site.destination())
+        await in_line(sender, 1)
+        sender.handshakes.stop()
+        for request in (early, post(sender, site.destination())):
+            with pytest.raises(UnsentError):
+                await request
+        assert sender.handshakes.waiting == 0
+
+
+async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: Site) -> None:
+    monkeypatch.setattr(handshake_pace, "_FIRST_COST_S", NEVER_S)
+    monkeypatch.setattr(handshake_pace, "_WEIGHT", 0.0)
+    site.handler = keep_answering
+    async with Sender() as sender:
+        results = await asyncio.gather(*(post(sender, site.destination()) for _ in range(100)))
+    assert all(isinstance(each, Answer) for each in results)
+    assert len(site.receiver.connections) <= MOST_IN_A_TURN
+
+
+async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender: Sender, site: Site) -> None:
+    site.handler = keep_answering
+    await post(sender, site.destination())
+    [connection] = sender.pool.idle
+    assert isinstance(connection._transport, secure.Secured)
+    tls: weakref.ref[ssl.SSLObject] = weakref.ref(connection._transport._tls)
+    del connection
+    gc.disable()
+    try:
+        sender.pool.close_idle()
+        await site.receiver.connections[0].lost.wait()
+        assert tls() is None
+    finally:
+        gc.enable()

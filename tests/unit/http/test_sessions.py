@@ -1,0 +1,190 @@
+"""A TLS session is resumed only with its own origin and settings, and only while its certificates are valid."""
+
+import datetime as dt
+import ssl
+import time
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+
+from relay.http import sessions
+from relay.http.sender import Sender
+from relay.model.delivery import Answer, Fault
+from relay.model.destination import Tls
+from tests.unit.http.receiver import HEADERS, Connection, Receiver, receiving
+from tests.unit.http.test_handshakes import answer_and_close
+from tests.unit.http.test_tls import VERSIONS, Authority, client_wanted, send
+
+
+@pytest.fixture(autouse=True)
+def supported(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The leak of an older Python does no harm in a test."""
+    monkeypatch.setattr(sessions, "SUPPORTED", True)
+
+
+@pytest.fixture
+def authority(tmp_path: Path) -> Authority:
+    return Authority(tmp_path)
+
+
+@pytest.fixture
+def later(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+    """Sets the clock of the sessions ahead by so many seconds."""
+    return lambda ahead_s: monkeypatch.setattr(sessions, "time", SimpleNamespace(time=lambda: time.time() + ahead_s))
+
+
+async def resumes(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localhost") -> bool:
+    """Sends a request on a new connection; whether its handshake has resumed a session."""
+    before = sender.handshakes.resumed
+    assert isinstance(await send(sender, receiver, tls, host), Answer)
+    return sender.handshakes.resumed > before
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_later_connections_resume_the_session(sender: Sender, authority: Authority, version) -> None:
+    server, seen = authority.server("localhost"), []
+    server.maximum_version = version
+
+    async def handler(connection: Connection) -> None:
+        seen.append(connection.writer.get_extra_info("ssl_object").session_reused)
+        await answer_and_close(connection)
+
+    async with receiving(handler, tls=server) as receiver:
+        counted = [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(3)]
+    assert seen == counted == [False, True, True]
+
+
+async def test_a_python_that_leaks_sessions_keeps_none(sender: Sender, authority: Authority, monkeypatch) -> None:
+    monkeypatch.setattr(sessions, "SUPPORTED", False)
+    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+        assert [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(2)] == [False, False]
+
+
+async def test_another_name_of_the_same_server_is_verified(sender: Sender, authority: Authority) -> None:
+    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+        await resumes(sender, receiver, Tls(ca_file=authority.file))
+        result = await send(sender, receiver, Tls(ca_file=authority.file), "127.0.0.1")
+    assert isinstance(result, Fault)
+    assert "mismatch" in result.detail
+
+
+async def test_another_port_of_the_same_server_gets_no_session(sender: Sender, authority: Authority) -> None:
+    server, tls = authority.server("localhost"), Tls(ca_file=authority.file)
+    async with receiving(answer_and_close, tls=server) as one, receiving(answer_and_close, tls=server) as two:
+        assert [await resumes(sender, each, tls) for each in (one, two, one)] == [False, False, True]
+
+
+async def test_other_authorities_verify_the_same_origin(sender: Sender, authority: Authority, tmp_path: Path) -> None:
+    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+        await resumes(sender, receiver, Tls(ca_file=authority.file))
+        result = await send(sender, receiver, Tls(ca_file=Authority(tmp_path / "other").file))
+    assert isinstance(result, Fault)
+    assert "not trusted" in result.detail
+
+
+async def test_a_session_does_not_lend_its_client_certificate(sender: Sender, authority: Authority) -> None:
+    certificate, key = authority.client()
+    async with receiving(answer_and_close, tls=client_wanted(authority, ssl.TLSVersion.TLSv1_3)) as receiver:
+        await resumes(sender, receiver, Tls(authority.file, certificate, key))
+        assert isinstance(await send(sender, receiver, Tls(authority.file)), Fault)
+
+
+async def test_resuming_does_not_prolong_a_verification(sender: Sender, authority: Authority, later) -> None:
+    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+        found = []
+        for ahead_s in (0, 3_000, 3_700, 3_800):
+            later(ahead_s)
+            found.append(await resumes(sender, receiver, Tls(ca_file=authority.file)))
+    assert found == [False, True, False, True]
+
+
+def expiring(authority: Authority, link: str, at: dt.datetime) -> ssl.SSLContext:
+    """A server whose `leaf` or `intermediate` certificate expires then."""
+    child = authority.ca.create_child_ca()
+    leaf = child.issue_cert("localhost", not_after=at if link == "leaf" else None)
+    issuer = x509.load_pem_x509_certificate(child.cert_pem.bytes())
+    if link == "intermediate":
+        names = issuer.issuer, issuer.subject, issuer.public_key(), issuer.serial_number
+        valid = issuer.not_valid_before_utc.replace(tzinfo=None), at.replace(tzinfo=None)
+        builder = x509.CertificateBuilder(*names, *valid, [*issuer.extensions])
+        key = serialization.load_pem_private_key(authority.ca.private_key_pem.bytes(), None)
+        issuer = builder.sign(key, hashes.SHA256())
+    file = authority.folder / "server.pem"
+    chain = leaf.cert_chain_pems[0].bytes() + issuer.public_bytes(serialization.Encoding.PEM)
+    file.write_bytes(leaf.private_key_pem.bytes() + chain)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(file)
+    return server
+
+
+@pytest.mark.parametrize("link", ["leaf", "intermediate"])
+async def test_a_session_ends_with_the_first_certificate_of_its_chain(sender, authority, later, link: str) -> None:
+    server = expiring(authority, link, dt.datetime.now(dt.UTC) + dt.timedelta(seconds=600))
+    async with receiving(answer_and_close, tls=server) as receiver:
+        found = []
+        for ahead_s in (0, 300, 601):
+            later(ahead_s)
+            found.append(await resumes(sender, receiver, Tls(ca_file=authority.file)))
+    assert found == [False, True, False]
+
+
+async def test_a_server_that_fails_on_a_session_costs_no_attempt(sender: Sender, authority: Authority) -> None:
+    server, hellos = authority.server("localhost"), []
+
+    def fail_the_second(*_: object) -> int | None:
+        hellos.append(None)
+        return ssl.ALERT_DESCRIPTION_INTERNAL_ERROR if len(hellos) == 2 else None
+
+    server.sni_callback = fail_the_second
+    async with receiving(answer_and_close, tls=server) as receiver:
+        assert [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(3)] == [False] * 3
+    assert len(hellos) == 4
+
+
+async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(sender: Sender, authority: Authority) -> None:
+    async def handler(connection: Connection) -> None:
+        if not connection.writer.get_extra_info("ssl_object").session_reused:
+            await answer_and_close(connection)
+
+    async with receiving(handler, tls=authority.server("localhost")) as receiver:
+        for _ in range(3):
+            assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file)), Answer)
+    assert len(receiver.connections) == 4
+
+
+async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender, authority: Authority) -> None:
+    async def handler(connection: Connection) -> None:
+        if connection.number == 2:
+            await connection.until_lost()
+        else:
+            await connection.writer.start_tls(server)
+            await answer_and_close(connection)
+
+    server, tls = authority.server("localhost"), Tls(ca_file=authority.file)
+    async with receiving(handler) as receiver:
+        url = f"https://localhost:{receiver.port}/"
+        destination = receiver.destination(url=url, tls=tls, connect_timeout_s=2.0, deadline_s=60.0)
+        for _ in range(2):
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+    assert len(receiver.connections) == 3
+
+
+async def test_a_reload_forgets_only_the_sessions_of_settings_that_are_gone(sender, authority) -> None:
+    kept, gone = Tls(ca_file=authority.file), Tls(ca_file=authority.file, minimum_version="1.3")
+    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+        for tls in (kept, gone):
+            await resumes(sender, receiver, tls)
+        sender.configure([receiver.destination(tls=kept)])
+        assert len(sender.handshakes.sessions._kept) == 1
+        assert await resumes(sender, receiver, kept)
+
+
+async def test_only_as_many_sessions_are_kept_as_the_budget_has_connections(authority: Authority) -> None:
+    server, tls = authority.server("localhost", "127.0.0.1"), Tls(ca_file=authority.file)
+    async with Sender(1) as sender, receiving(answer_and_close, tls=server) as receiver:
+        hosts = ("localhost", "localhost", "127.0.0.1", "localhost")
+        assert [await resumes(sender, receiver, tls, host) for host in hosts] == [False, True, False, False]

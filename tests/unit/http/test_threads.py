@@ -1,0 +1,29 @@
+"""The threads of name look-ups are reused, and end when they have no work."""
+
+import queue
+import threading
+
+import pytest
+
+from relay.http import threads
+from relay.http.threads import Threads
+
+
+def test_calls_in_a_row_share_threads() -> None:
+    workers, ran = Threads("test"), queue.SimpleQueue()
+    seen = set()
+    for _ in range(200):
+        workers.start(lambda: ran.put(threading.current_thread()))
+        seen.add(ran.get(timeout=30))
+    assert len(seen) < 100
+
+
+def test_no_call_is_lost_to_a_thread_that_is_ending(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(threads, "IDLE_S", 0.00005)
+    workers, ran, seen = Threads("test"), queue.SimpleQueue(), set()
+    for _ in range(500):
+        workers.start(lambda: ran.put(threading.current_thread()))
+        seen.add(ran.get(timeout=30))
+    for thread in seen:
+        thread.join(30)
+    assert not any(thread.is_alive() for thread in seen)
