@@ -35,8 +35,6 @@ from tests.support import majors, pooler
 from tests.support.postgres import Postgres
 
 TURNS = 15
-# Neighbours that empty the processor's caches raise the ratios, so a run above a limit is repeated.
-_RUNS = 3
 # Single rows have more turns than batches, because their costs vary more.
 _ROW_TURNS_A_TURN = 4
 _ROWS_A_TURN = 12
@@ -271,13 +269,10 @@ def main() -> int:
     arguments = parser.parse_args()
     if arguments.turns < 1:
         parser.error("--turns must be at least 1")
-    for _ in range(_RUNS):
-        figures = report(arguments.turns, arguments.postgres)
-        faults = gate.above(figures, gate.INSERT_CEILINGS)
-        for fault in faults:
-            print(f"insert: {fault}", file=sys.stderr)
-        if not faults:
-            break
+    figures = report(arguments.turns, arguments.postgres)
+    faults = gate.above(figures, gate.INSERT_CEILINGS)
+    for fault in faults:
+        print(f"insert: {fault}", file=sys.stderr)
     if arguments.json:
         print(json.dumps(figures))
     return 1 if faults else 0

@@ -1,13 +1,14 @@
 """What one POST costs in CPU time: aiohttp's client beside the relay's own, and each beside itself on uvloop.
 
 One process for each row, which warms up and then reads what the operating system counted (getrusage). Rows of one
-number in flight are run in turn, three times, and the cheapest counts: what disturbs a process makes it dearer.
+number in flight are run in turn, three times, and the median counts.
 """
 
 import argparse
 import asyncio
 import json
 import resource
+import statistics
 import subprocess
 import sys
 
@@ -61,10 +62,10 @@ def main() -> None:
     with receiver(0) as url:
         for in_flight in (32, 128):
             turns = [{side: _measure(*side, url, arguments.posts, in_flight) for side in SIDES} for _ in range(TURNS)]
-            best = {side: min(turn[side] for turn in turns) for side in SIDES}
+            medians = {side: statistics.median(turn[side] for turn in turns) for side in SIDES}
             print(f"\n{in_flight} in flight{'µs a POST':>24}{'vs aiohttp':>12}")
-            for (client, loop), us in best.items():
-                ratio = best["aiohttp", loop] / us
+            for (client, loop), us in medians.items():
+                ratio = medians["aiohttp", loop] / us
                 ratios[f"{client}, {loop}, {in_flight}"] = round(ratio, 2)
                 print(f"  {client} on {loop:12}{us:16.0f}{ratio:11.2f}x")
     if arguments.json:

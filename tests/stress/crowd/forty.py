@@ -1,5 +1,6 @@
 """40 destinations hang, with 100 due jobs each, under `ulimit -n 1024` and default settings."""
 
+import statistics
 from dataclasses import dataclass
 
 from relay.local.sandbox import Sandbox
@@ -10,7 +11,7 @@ from tests.support.postgres import Postgres
 JOBS = 20
 WITHIN_S = 1.0
 _HANGING = [f"hangs-{number}" for number in range(40)]
-# Each is new to the replica when it gets its jobs. A pause of the machine cannot delay all of them.
+# Each is new to the replica when it gets its jobs. A pause of the machine cannot delay most of them.
 _HEALTHY = [f"healthy-{number}" for number in range(5)]
 _ALL_TRIED = "SELECT count(DISTINCT destination) = %s FROM outbox.job WHERE claims > 0"
 _DEADLINE_S = Destination("", "").deadline_s
@@ -26,9 +27,10 @@ class Forty:
 
     def faults(self) -> list[str]:
         """What does not hold."""
+        typical_s = statistics.median(self.slowest_s)
         checks = {
             "a healthy job beside 40 hanging destinations lost an attempt": self.healthy_attempts_failed > 0,
-            "no healthy destination beside 40 hanging ones got its jobs within 1 s": min(self.slowest_s) > WITHIN_S,
+            "most healthy destinations beside 40 hanging ones waited over 1 s": typical_s > WITHIN_S,
             "a healthy job waited for 40 hanging destinations": max(self.slowest_s) > _DEADLINE_S / 2,
         }
         return [sentence for sentence, broken in checks.items() if broken]

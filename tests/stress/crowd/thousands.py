@@ -151,11 +151,13 @@ async def _measured(
 def faults(plan: Plan, crowd: Measured, control: Measured, *, noisy: bool) -> list[str]:
     """What does not hold.
 
-    A `noisy` machine can make any job late, but not most of them, and can spoil any turn, but not all. There, the
-    median of the first jobs counts instead of the longest wait, and the crowd's best turn instead of all.
+    A `noisy` machine can make any job late, but not most of them, and can spoil any turn, but not most. There, the
+    median of the first jobs counts instead of the longest wait, and the median turn of each side instead of all.
     """
     first_s = crowd.first_p50_s if noisy else crowd.first_longest_s
-    p99_ms = min(crowd.p99_of_turns_ms) if noisy else crowd.p99_ms
+    p99_ms, control_ms = (
+        statistics.median(each.p99_of_turns_ms) if noisy else each.p99_ms for each in (crowd, control)
+    )
     checks = {
         "a broken destination got no attempt": crowd.broken_not_tried > 0,
         "a healthy job lost an attempt": crowd.healthy_attempts_failed > 0,
@@ -163,7 +165,7 @@ def faults(plan: Plan, crowd: Measured, control: Measured, *, noisy: bool) -> li
         "destinations that hang again hold over a quarter of the files": crowd.hanging_at_the_end > plan.hard_limit / 4,
         "healthy jobs waited longer than a deadline": first_s > plan.deadline_s + control.first_longest_s,
         "the p99 of healthy jobs is more than twice the control's, and more than 50 ms above it": (
-            p99_ms > max(2 * control.p99_ms, control.p99_ms + 50)
+            p99_ms > max(2 * control_ms, control_ms + 50)
         ),
     }
     return [f"with {plan.hard_limit} files, {sentence}" for sentence, broken in checks.items() if broken]

@@ -1,5 +1,6 @@
 """The CPU time that counting takes for each delivery. `pytest -s` prints the microseconds."""
 
+import statistics
 import time
 from collections.abc import Callable
 
@@ -14,14 +15,14 @@ BATCH, ROUNDS = 50, 200
 
 
 def cpu_us(work: Callable[[], object], rounds: int) -> float:
-    """Returns the CPU time of one call of `work` in microseconds: the best of five series of `rounds` calls."""
+    """Returns the CPU time of one call of `work` in microseconds: the median of five series of `rounds` calls."""
     tries = []
     for _ in range(5):
         began_s = time.process_time()
         for _ in range(rounds):
             work()
         tries.append((time.process_time() - began_s) / rounds * 1e6)
-    return min(tries)
+    return statistics.median(tries)
 
 
 def test_counting_a_delivery_is_faster_than_one_instrument_call() -> None:
