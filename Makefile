@@ -99,7 +99,7 @@ nightly: ## run the long forms of what .ci/run keeps short; takes some hours
 	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
 	$(MAKE) soak MINUTES=30
 	$(MAKE) fuzz CASES=200000
-	$(MAKE) lanes latest retain fleet crowd tenants replay faults resources bench troubles backlog held
+	$(MAKE) lanes latest retain fleet crowd tenants https replay faults resources bench troubles backlog held
 	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
@@ -185,6 +185,9 @@ crowd: $(READY) ## check that 40, and then 2,000, broken destinations delay no h
 
 tenants: $(READY) ## measure what 100,000 endpoints of 20,000 tenants cost, a tenth of them broken; QUICK=1 JSON=1 ONLY=deliveries
 	@$(BIN)/python -m tests.stress.tenants $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
+
+https: $(READY) ## measure what HTTPS costs, and check that a storm of handshakes delays nobody else; QUICK=1 JSON=1 ONLY=peers
+	@$(BIN)/python -m tests.stress.https $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
 
 replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)

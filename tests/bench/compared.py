@@ -55,7 +55,7 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
     }
     if amounts.race:
         fastest = max(PEERS, key=lambda peer: columns["jobs_per_s"][peer.system])
-        report["jobs_per_s_by_turns"] = {fastest.system: round(race.race(bench, fastest), 2)}
+        report["jobs_per_s_by_turns"] = {fastest.system: round(race.race(bench, fastest).ratio, 2)}
     return report
 
 

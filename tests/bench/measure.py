@@ -15,9 +15,11 @@ import psycopg
 
 from relay.local.sandbox import Sandbox
 from tests.bench import cpu
+from tests.bench.peers import runtimes
 from tests.bench.rig import ENVIRONMENT, ROOT, arrived
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import WARM_UP, Stage
+from tests.bench.tls import Chain
 from tests.support.postgres import Postgres
 
 # An update or a delete leaves a dead version behind.
@@ -52,36 +54,41 @@ class Figures:
 
 
 class Bench:
-    """One PostgreSQL, one receiver, and the sides one after the other."""
+    """One PostgreSQL, one receiver, and the sides one after the other. They trust `chain`, if there is one."""
 
-    def __init__(self, sandbox: Sandbox, postgres: Postgres, url: str) -> None:
+    def __init__(self, sandbox: Sandbox, postgres: Postgres, url: str, chain: Chain | None = None) -> None:
         self._sandbox = sandbox
         self._postgres = postgres
-        self._url = url
+        self.url = url
+        self._chain = chain
 
     def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> Figures:
         """A loop that posts and has no database."""
-        arguments = map(str, (self._url, jobs, slots, payload_bytes))
+        arguments = map(str, (self.url, jobs, slots, payload_bytes))
+        program = [sys.executable, "-m", "tests.bench.bare", client]
+        if client == "undici":
+            program = [runtimes.node(), str(ROOT / "tests/bench/peers/undici.mjs")]
+        environment = {**ENVIRONMENT, **(self._chain.environment if self._chain else {})}
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.bench.bare", client, *arguments],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=ENVIRONMENT, cwd=ROOT,
-        )  # fmt: skip
+            [*program, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment, cwd=ROOT
+        )
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
-        arrived(self._url, forget=True)
+        arrived(self.url, forget=True)
         before_s, started_s = cpu.process_s(process.pid), time.monotonic()
         process.stdin.write("go\n")
         process.stdin.flush()
         assert process.stdout.readline() == "done\n"
         figures = Figures(f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_s(process.pid) - before_s)
         process.communicate()
-        assert arrived(self._url, forget=True) == (jobs, jobs)
+        assert arrived(self.url, forget=True) == (jobs, jobs)
         return figures
 
     def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
         """Delivers `jobs`, with a checkpoint between insert and delivery where asked: pages are logged whole then."""
-        return self.deliver(Stage(self._sandbox, self._postgres, side), jobs, payload_bytes, checkpoint=checkpoint)
+        stage = Stage(self._sandbox, self._postgres, side.trusting(self._chain))
+        return self.deliver(stage, jobs, payload_bytes, checkpoint=checkpoint)
 
     def deliver(self, stage: Stage, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
         """Like `deliveries`, on a stage that the caller goes on using."""
@@ -90,9 +97,9 @@ class Bench:
             # A session reports its dead rows up to 10 s late. So they are counted while the side has no session, and
             # include those of the warm-up.
             dead_before = _dead_rows(connection)
-            with stage.running(self._url) as process:
+            with stage.running(self.url) as process:
                 process.send_signal(signal.SIGSTOP)
-                arrived(self._url, forget=True)
+                arrived(self.url, forget=True)
                 stage.insert(jobs, payload_bytes)
                 connection.execute("ANALYZE")
                 if checkpoint:
@@ -112,7 +119,7 @@ class Bench:
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
         """Waits for the receiver, not for the database, which would count as the side's; requests and keys."""
-        while (counts := arrived(self._url))[1] < jobs:
+        while (counts := arrived(self.url))[1] < jobs:
             assert process.poll() is None, f"{side.name} ended early"
             time.sleep(0.05)
         return counts

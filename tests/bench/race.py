@@ -1,6 +1,8 @@
 """Deliveries a second of the relay and of a peer, by turns, with enough jobs for Node.js to warm up."""
 
 import statistics
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from tests.bench.alone import chosen
 from tests.bench.deliveries import paired
@@ -12,19 +14,35 @@ JOBS = 20_000
 TURNS = 9
 
 
-def race(bench: Bench, peer: Side, jobs: int = JOBS) -> float:
-    """Prints how many times faster the relay is than the peer just before and after it. Returns the median."""
-    theirs_s, ours_s = [bench.deliveries(peer, jobs, 500).wall_s], []
-    for _ in range(TURNS):
-        ours_s.append(bench.deliveries(RELAY, jobs, 500).wall_s)
-        theirs_s.append(bench.deliveries(peer, jobs, 500).wall_s)
-    ratios = sorted(paired(theirs_s, ours_s))
-    median = statistics.median(ratios)
-    print(f"\n{jobs:,} jobs by turns, deliveries a second:")
-    for side, times_s in ((RELAY, ours_s), (peer, theirs_s)):
-        print(f"{side.system:24}{jobs / statistics.median(times_s):8.0f}")
-    print(f"{'ratio':24}{median:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)
-    return median
+@dataclass(frozen=True)
+class Race:
+    """The medians of the relay and of the peer, and how many times faster the relay was in each turn, sorted."""
+
+    per_s: tuple[float, float]
+    client_ms: tuple[float, float]
+    ratios: Sequence[float]
+
+    @property
+    def ratio(self) -> float:
+        """The median of the turns."""
+        return statistics.median(self.ratios)
+
+
+def race(bench: Bench, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Race:
+    """Prints and returns how many times faster the relay is than the peer just before and after it."""
+    theirs, ours = [bench.deliveries(peer, jobs, 500)], []
+    for _ in range(turns):
+        ours.append(bench.deliveries(RELAY, jobs, 500))
+        theirs.append(bench.deliveries(peer, jobs, 500))
+    our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
+    our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
+    ratios = sorted(paired([each.wall_s for each in theirs], [each.wall_s for each in ours]))
+    found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios)
+    print(f"\n{f'{jobs:,} jobs by turns':24}{'jobs/s':>8}{'client ms':>11}")
+    for side, per_s, client_ms in zip((RELAY, peer), found.per_s, found.client_ms, strict=True):
+        print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}")
+    print(f"{'ratio':24}{found.ratio:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)
+    return found
 
 
 def main() -> None:

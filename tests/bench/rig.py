@@ -16,6 +16,7 @@ import psycopg
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
+from tests.bench.tls import Chain
 from tests.support.postgres import Postgres
 
 ROOT = Path(__file__).parents[2]
@@ -33,22 +34,31 @@ _LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 _CLIENT = httpx.Client(trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
 
 
+def counted(url: str, *, forget: bool = False) -> dict[str, Any]:
+    """What a `receiver` has counted. With `forget` it starts again at 0."""
+    counts: dict[str, Any] = _CLIENT.get(
+        httpx.URL(url).copy_with(scheme="http", path="/" if forget else "/count")
+    ).json()
+    return counts
+
+
 def arrived(url: str, *, forget: bool = False) -> tuple[int, int]:
-    """How many requests, and how many different jobs, a `receiver` has counted. With `forget` it starts again at 0."""
-    counts: dict[str, int] = _CLIENT.get(url if forget else url + "count").json()
+    """How many requests, and how many different jobs, a `receiver` has counted."""
+    counts = counted(url, forget=forget)
     return counts["requests"], counts["keys"]
 
 
 @contextmanager
-def receiver(delay_ms: float) -> Iterator[str]:
-    """A receiver that answers after `delay_ms`; its URL."""
+def receiver(delay_ms: float, chain: Chain | None = None, *, resumes: bool = False) -> Iterator[str]:
+    """A receiver that answers after `delay_ms`; its URL. With a `chain` it speaks TLS, and may resume sessions."""
+    tls = ["--chain", str(chain.folder), *["--resumes"] * resumes] if chain else []
     process = subprocess.Popen(
-        [sys.executable, "-m", "tests.bench.receiver", str(delay_ms)],
+        [sys.executable, "-m", "tests.bench.receiver", str(delay_ms), *tls],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT,
     )  # fmt: skip
     try:
         assert process.stdout is not None
-        yield f"http://127.0.0.1:{process.stdout.readline().strip()}/"
+        yield f"{'https' if chain else 'http'}://127.0.0.1:{process.stdout.readline().strip()}/"
     finally:
         process.communicate()
 

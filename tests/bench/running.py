@@ -16,6 +16,7 @@ from tests.bench import cpu
 from tests.bench.peers.verbs import Job
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import Stage, Used
+from tests.bench.tls import Chain, served
 from tests.support.postgres import Postgres
 
 _ANSWER = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
@@ -75,10 +76,12 @@ class Running:
 
 
 @contextlib.asynccontextmanager
-async def running(sandbox: Sandbox, postgres: Postgres, side: Side, slots: int = SLOTS) -> AsyncIterator[Running]:
-    """Starts a side in a database of its own."""
-    async with receiver() as (url, arrivals):
-        stage = await asyncio.to_thread(Stage, sandbox, postgres, side)
+async def running(
+    sandbox: Sandbox, postgres: Postgres, side: Side, slots: int = SLOTS, chain: Chain | None = None
+) -> AsyncIterator[Running]:
+    """Starts a side in a database of its own. With a `chain`, its receiver speaks TLS."""
+    async with receiver(chain) as (url, arrivals):
+        stage = await asyncio.to_thread(Stage, sandbox, postgres, side.trusting(chain))
         async with in_thread(stage.running(url, slots)) as process, in_thread(stage.producer()) as put:
             with stage.connect() as connection:
 
@@ -101,12 +104,12 @@ async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
 
 
 @contextlib.asynccontextmanager
-async def receiver() -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
+async def receiver(chain: Chain | None = None) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
     """Serves a receiver that answers at once; its URL and its arrivals."""
     arrivals: asyncio.Queue[Arrival] = asyncio.Queue()
-    loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: _Connection(arrivals), "127.0.0.1", 0, backlog=1024)
-    yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/", arrivals
+    loop, context = asyncio.get_running_loop(), chain.server() if chain else None
+    server = await loop.create_server(lambda: served(_Connection(arrivals), context), "127.0.0.1", 0, backlog=1024)
+    yield f"{'https' if chain else 'http'}://127.0.0.1:{server.sockets[0].getsockname()[1]}/", arrivals
     server.close()
 
 

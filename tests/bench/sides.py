@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from tests.bench.peers import runtimes
+from tests.bench.tls import Chain
 
 SLOTS = 64
 _HERE = Path(__file__).parent
@@ -36,6 +37,10 @@ class Side:
     def system(self) -> str:
         """The name of the system, which several sides may share."""
         return self.name.partition(",")[0]
+
+    def trusting(self, chain: Chain | None) -> "Side":
+        """The same side, which trusts the root of `chain` if there is one."""
+        return replace(self, environment={**self.environment, **chain.environment}) if chain else self
 
     def program(self) -> list[str]:
         """The command line before the verb. The first call for a peer installs it."""

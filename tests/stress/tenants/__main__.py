@@ -4,8 +4,10 @@ A tenth of the endpoints refuse connections or hang, and have backlogs. Each mea
 database, and of one with ten endpoints for its baseline. The receivers check the owner, signature and order of every
 request. The exit code is 1 if a must is missed, or if a job is leaked, lost or out of order.
 
-The short form has a tenth of the size, and expects a noisy machine: it repeats a measurement that misses, lets a p99
-exceed its baseline by 50 ms, and does not wait for the disk.
+The measurement `hosts` has databases of its own, in which each endpoint is on another host and speaks TLS.
+
+The short form has a tenth of the size, and expects a noisy machine: it lets a p99 exceed its baseline by 50 ms, and
+does not wait for the disk. No measurement is repeated.
 """
 
 import argparse
@@ -18,10 +20,13 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, dataclass, field
 
 from relay.local.sandbox import Sandbox
+from tests.bench.receiver import allow_all_files
+from tests.bench.tls import Chain
 from tests.stress.tenants import costs, load
-from tests.stress.tenants.figures import HEADING, LIMITS, MEMORY, Figure
+from tests.stress.tenants.figures import HEADING, LIMITS, MEMORY, Figure, most_mib_for_hosts
 from tests.stress.tenants.plan import FULL, QUICK, Plan
-from tests.stress.tenants.seed import TEN
+from tests.stress.tenants.receivers import receivers
+from tests.stress.tenants.seed import TEN, Population
 from tests.stress.tenants.side import Side, Template, template
 from tests.support.postgres import Postgres
 
@@ -33,24 +38,25 @@ _MEASUREMENTS = {
     "scrape": costs.scrapes,
     "deliveries": load.deliveries,
     "backlog": load.backlog,
+    "hosts": load.hosts,
 }
 _OPTIONS = {"shared_preload_libraries": "pg_stat_statements", "shared_buffers": "512MB", "max_wal_size": "8GB"}
 
 
 @dataclass
 class Run:
-    """The figures so far. The counts include those of a measurement that was repeated."""
+    """The figures so far."""
 
     plan: Plan
-    templates: Sequence[Template]
     figures: dict[str, Figure] = field(default_factory=dict)
     counts: dict[str, int] = field(default_factory=lambda: {"delivered": 0, "leaked": 0, "lost": 0, "inversions": 0})
     memory_mib: float = 0.0
+    hosts_memory_mib: float = 0.0
 
-    async def measure(self, name: str, begun: asyncio.Event | None = None) -> bool:
-        """Takes one measurement, and returns whether its figures hold. Sets `begun` when it needs no receiver."""
+    async def measure(self, name: str, templates: Sequence[Template], begun: asyncio.Event | None = None) -> None:
+        """Takes one measurement of a case and its baseline. Sets `begun` when it needs no receiver."""
         began_s = time.monotonic()
-        async with self._sides() as (case, baseline):
+        async with self._sides(*templates) as (case, baseline):
             if name == "idle":
                 await asyncio.gather(case.start(), baseline.start())
             if begun:
@@ -59,23 +65,27 @@ class Run:
         for figure in found:
             self.figures[figure.name] = figure
             print(f"{figure}   took {time.monotonic() - began_s:.0f} s", flush=True)
-        return all(figure.holds(noisy=self.plan.noisy) for figure in found)
 
     def faults(self) -> list[str]:
         """What does not hold."""
         missed = [each for each in self.figures.values() if not each.holds(noisy=self.plan.noisy)]
+        for_hosts = most_mib_for_hosts(self.plan.hosts)
+        too_much = self.hosts_memory_mib > for_hosts
         return [
             *(f"{each.name} is {each.ratio:.2f} times its baseline; must: {LIMITS[each.name].must}" for each in missed),
             *([f"a replica had {self.memory_mib:.0f} MiB; must: {MEMORY.must}"] * (self.memory_mib > MEMORY.must)),
+            *([f"a replica had {self.hosts_memory_mib:.0f} MiB for its hosts; must: {for_hosts:.0f}"] * too_much),
             *(f"{name}: {self.counts[name]}" for name in ("leaked", "lost", "inversions") if self.counts[name]),
         ]
 
     @contextlib.asynccontextmanager
-    async def _sides(self) -> AsyncIterator[tuple[Side, Side]]:
-        many, ten = self.templates
-        async with many.copy() as case, ten.copy() as baseline:
+    async def _sides(self, ours: Template, other: Template) -> AsyncIterator[tuple[Side, Side]]:
+        async with ours.copy() as case, other.copy() as baseline:
             yield case, baseline
-        self.memory_mib = max(self.memory_mib, case.peak_mib)
+        if case.population.hosts:
+            self.hosts_memory_mib = case.peak_mib
+        else:
+            self.memory_mib = max(self.memory_mib, case.peak_mib)
         for side in (case, baseline):
             self.counts["delivered"] += side.ledger.arrived
             self.counts["leaked"] += side.ledger.leaked
@@ -84,26 +94,39 @@ class Run:
 
 
 async def _run(sandbox: Sandbox, postgres: Postgres, plan: Plan, names: Sequence[str]) -> Run:
-    async with (
-        template(sandbox, postgres, "many", plan.population) as many,
-        template(sandbox, postgres, "ten", TEN) as ten,
-    ):
-        print(HEADING, flush=True)
-        run, held = Run(plan, (many, ten)), {}
+    print(HEADING, flush=True)
+    run = Run(plan)
+    if plain := [name for name in names if name != "hosts"]:
+        await _on_shared_hosts(run, sandbox, postgres, plain)
+    if "hosts" in names:
+        await _on_hosts_of_their_own(run, sandbox, postgres)
+    return run
+
+
+async def _on_shared_hosts(run: Run, sandbox: Sandbox, postgres: Postgres, names: Sequence[str]) -> None:
+    async with receivers() as of_many, receivers() as of_ten, asyncio.TaskGroup() as group:
+        templates = (
+            await template(sandbox, postgres, "many", run.plan.population, of_many),
+            await template(sandbox, postgres, "ten", TEN, of_ten),
+        )
         # Idle replicas disturb nobody, and their statements are counted, not timed. So the others need not wait.
-        async with asyncio.TaskGroup() as group:
+        if "idle" in names:
             begun = asyncio.Event()
-            idle = group.create_task(run.measure("idle", begun)) if "idle" in names else None
-            if idle:
-                await begun.wait()
-            for name in names:
-                if name != "idle":
-                    held[name] = await run.measure(name)
-        held["idle"] = idle is None or idle.result()
-        for name, holds in held.items():
-            if plan.noisy and not holds:
-                await run.measure(name)
-        return run
+            group.create_task(run.measure("idle", templates, begun))
+            await begun.wait()
+        for name in names:
+            if name != "idle":
+                await run.measure(name, templates)
+
+
+async def _on_hosts_of_their_own(run: Run, sandbox: Sandbox, postgres: Postgres) -> None:
+    chain, population = Chain.issue(sandbox.path), Population(tenants=0, solos=1, broken=False, hosts=run.plan.hosts)
+    async with receivers(chain) as keeping, receivers(chain, closes=True) as closing:
+        templates = (
+            await template(sandbox, postgres, "hosts", population, keeping),
+            await template(sandbox, postgres, "one_host", TEN, closing),
+        )
+        await run.measure("hosts", templates)
 
 
 def main() -> int:
@@ -115,9 +138,12 @@ def main() -> int:
     arguments = parser.parse_args()
     plan = QUICK if arguments.quick else FULL
     options = {**_OPTIONS, "fsync": "off" if plan.noisy else "on"}
+    allow_all_files()
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
         run = asyncio.run(_run(sandbox, postgres, plan, arguments.only or list(_MEASUREMENTS)))
     print(f"{'memory':22}{run.memory_mib:10.0f}{'':10} {MEMORY.unit:11}{MEMORY.must:6}{MEMORY.aim:6}")
+    if run.hosts_memory_mib:
+        print(f"{'hosts_memory':22}{run.hosts_memory_mib:10.0f}{'':10} {'MiB':11}{most_mib_for_hosts(plan.hosts):6.0f}")
     print("  ".join(f"{name} {number}" for name, number in run.counts.items()))
     faults = run.faults()
     for sentence in faults:
@@ -128,6 +154,7 @@ def main() -> int:
         result["measured"] = {
             name: [round(each.case, 2), round(each.baseline, 2)] for name, each in run.figures.items()
         }
+        result["hosts_memory_mib"] = round(run.hosts_memory_mib)
         print(json.dumps({**result, "memory_mib": round(run.memory_mib), **run.counts}))
     return int(bool(faults))
 

@@ -4,6 +4,8 @@ import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from relay.rules.connection_budget import MOST
+
 
 @dataclass(frozen=True)
 class Limit:
@@ -19,6 +21,7 @@ class Limit:
 LIMITS = {
     "insert": Limit(1.5, 1.1, "µs"),
     "deliveries": Limit(0.25, 0.6, "/s", at_least=True),
+    "hosts": Limit(2, 1.2, "ms"),
     "quiet_tenant_p99": Limit(3, 1.2, "ms", noise=50),
     "quiet_destination_p99": Limit(2, 1.2, "ms", noise=50),
     "start": Limit(3, 1.2, "s"),
@@ -27,6 +30,11 @@ LIMITS = {
     "idle_statements": Limit(3, 1.2, "/min"),
 }
 MEMORY = Limit(250, 150, "MiB")
+
+
+def most_mib_for_hosts(hosts: int) -> float:
+    """What docs/deploy/sizing.md allows for the process, and for a TLS connection and a session with each host."""
+    return 100 + min(hosts, MOST // 2) * 80 / 1024
 
 
 @dataclass(frozen=True)

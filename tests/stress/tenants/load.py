@@ -3,11 +3,13 @@
 import asyncio
 import signal
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import count
 
+from tests.bench import cpu
 from tests.stress.tenants.figures import Figure, of_turns
 from tests.stress.tenants.plan import Plan, by_turns
-from tests.stress.tenants.seed import without_triggers
+from tests.stress.tenants.seed import TOPIC, without_triggers
 from tests.stress.tenants.side import BUSY, PATIENCE_S, QUIET, Side, addressed
 
 _BUSY_TENANT, _QUIET_TENANT = "t-1", "solo-1"
@@ -35,6 +37,17 @@ SELECT t.name, %(tenant)s, %(topic)s, e.entity, e.at, e.at,
  CROSS JOIN LATERAL (VALUES (n / 4000 || '-' || n %% 1000, now() - (3600000 - n) * interval '1 ms')) AS e (entity, at)
  CROSS JOIN target t
  ORDER BY n
+"""
+#: One event for each of so many tenants whose endpoints have hosts of their own.
+EACH_HOST = """
+INSERT INTO outbox.job (tenant, topic, entity_key, payload)
+SELECT 'host-' || n, %(topic)s, 'news', json_build_object('owner', 'host-' || n, 'entity', 'news', 'n', 0)
+  FROM generate_series(%(first)s::integer, %(first)s::integer + %(jobs)s::integer - 1) AS n
+"""
+_ONE_HOST = """
+INSERT INTO outbox.job (topic, entity_key, payload)
+SELECT %(topic)s, 'news-' || n, json_build_object('owner', %(owner)s::text, 'entity', 'news-' || n, 'n', 0)
+  FROM generate_series(%(first)s::integer, %(first)s::integer + %(jobs)s::integer - 1) AS n
 """
 _WAITING = """
 SELECT count(*) FROM outbox.job WHERE status IN ('pending', 'blocked') AND (destination = %s OR tenant = %s)
@@ -106,20 +119,53 @@ async def backlog(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
     ]
 
 
+async def hosts(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+    """Each turn commits one event for its share of the hosts, and as many for a destination that closes connections.
+
+    The receivers in this process need as long for a handshake as the replica, so the figure is CPU time and not a rate.
+    """
+
+    async def ms_a_job(side: Side, turn: int) -> float:
+        assert side.replica is not None
+        jobs, before_s = plan.hosts // plan.turns, cpu.process_s(side.replica.pid)
+        insert, target = (EACH_HOST, {"topic": TOPIC}) if side is case else (_ONE_HOST, addressed(BUSY))
+        await side.connection.execute(insert, {**target, "first": turn * jobs, "jobs": jobs})
+        side.expected += jobs
+        await side.until(lambda: side.ledger.arrived >= side.expected)
+        return 1000 * (cpu.process_s(side.replica.pid) - before_s) / jobs
+
+    await asyncio.gather(case.start(), baseline.start())
+    return [of_turns("hosts", await by_turns(case, baseline, plan.turns, ms_a_job))]
+
+
 async def _p99s_ms(side: Side, owners: Sequence[str], seconds: float, *, most_arrivals: int) -> list[float]:
-    """Commits single jobs for the owners in turn. Returns the p99 of each, from commit to receiver."""
+    """Returns the p99 of each owner's single jobs."""
+    rounds, enough = count(), side.ledger.arrived + most_arrivals
+
+    def over() -> bool:
+        return next(rounds) >= seconds * _QUIET_PER_S or side.ledger.arrived >= enough
+
+    return [p99(own) for own in await waits_ms(side, owners, _QUIET_PER_S, until=over)]
+
+
+async def waits_ms(side: Side, owners: Sequence[str], per_s: float, *, until: Callable[[], bool]) -> list[list[float]]:
+    """Commits `per_s` single jobs a second for each owner. Returns their times from commit to receiver, by owner."""
     committed: list[tuple[str, float]] = []
-    next_s, enough = time.monotonic(), side.ledger.arrived + most_arrivals
-    while len(committed) < seconds * _QUIET_PER_S * len(owners) and side.ledger.arrived < enough:
+    next_s = time.monotonic()
+    while not until():
         for owner in owners:
             committed.append(await side.commit(owner))
-            next_s = max(next_s + 1 / _QUIET_PER_S / len(owners), time.monotonic() - 0.05)
+            next_s = max(next_s + 1 / per_s / len(owners), time.monotonic() - 0.05)
             await asyncio.sleep(next_s - time.monotonic())
     at_s, give_up_s = side.ledger.at_s, time.monotonic() + PATIENCE_S
     await side.until(lambda: time.monotonic() > give_up_s or all(entity in at_s for entity, _ in committed))
-    waits_s = [max(at_s.get(entity, give_up_s) - committed_s, 0.0) for entity, committed_s in committed]
-    each = [sorted(waits_s[number :: len(owners)]) for number in range(len(owners))]
-    return [1000 * own[round(0.99 * len(own)) - 1] for own in each]
+    waits = [1000 * max(at_s.get(entity, give_up_s) - committed_s, 0.0) for entity, committed_s in committed]
+    return [waits[number :: len(owners)] for number in range(len(owners))]
+
+
+def p99(values: Sequence[float]) -> float:
+    """The value that 99 of 100 do not exceed."""
+    return sorted(values)[round(0.99 * len(values)) - 1]
 
 
 def _signal(side: Side, number: signal.Signals) -> None:

@@ -12,10 +12,14 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Plan:
-    """A latency is measured for `turn_s` in each turn. A process is started in each of the `process_turns`."""
+    """A latency is measured for `turn_s` in each turn. A process is started in each of the `process_turns`.
+
+    So many `hosts` have names of their own and speak TLS.
+    """
 
     population: Population
     backlog: int
+    hosts: int
     turns: int
     turn_s: float
     process_turns: int
@@ -24,9 +28,18 @@ class Plan:
 
 
 FULL = Plan(
-    Population(20_000, 100, broken=True), 1_000_000, turns=5, turn_s=5, process_turns=5, idle_s=120, noisy=False
+    Population(20_000, 100, broken=True),
+    1_000_000,
+    hosts=20_000,
+    turns=5,
+    turn_s=5,
+    process_turns=5,
+    idle_s=120,
+    noisy=False,
 )
-QUICK = Plan(Population(2_000, 100, broken=True), 100_000, turns=5, turn_s=1, process_turns=3, idle_s=30, noisy=True)
+QUICK = Plan(
+    Population(2_000, 100, broken=True), 100_000, hosts=1_000, turns=5, turn_s=1, process_turns=3, idle_s=30, noisy=True
+)
 
 
 async def by_turns(

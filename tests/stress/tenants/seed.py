@@ -1,7 +1,8 @@
 """Fills a database with endpoints, as its owner and in bulk.
 
 Tenant N is `t-N`, and has five endpoints. In a population with broken ones, the first endpoint of each even tenant has
-been failing for a day, and has a backlog. Each tenant `solo-N` has one endpoint.
+been failing for a day, and has a backlog. Each tenant `solo-N` has one endpoint, and so has each
+tenant `host-N`, on a host of its own.
 """
 
 import base64
@@ -13,6 +14,7 @@ from psycopg import AsyncConnection
 
 from relay.config.keyring import Keyring
 from relay.model.endpoint import Credentials, SigningSecret
+from tests.bench.tls import host
 from tests.stress.tenants.ledger import secret_of
 from tests.stress.tenants.receivers import Receivers
 from tests.support.endpoints import KEY
@@ -59,6 +61,7 @@ class Population:
     tenants: int
     solos: int
     broken: bool
+    hosts: int = 0
 
     def answering(self, tenant: int) -> int:
         """How many endpoints of a tenant answer."""
@@ -105,3 +108,5 @@ def _endpoints(population: Population, receivers: Receivers) -> Iterator[tuple[s
             yield f"t-{number}", slot, origin
     for number in range(population.solos):
         yield f"solo-{number}", 1, origins[number % len(origins)]
+    for number in range(population.hosts):
+        yield f"host-{number}", 1, f"https://{host(number)}:{receivers.hosts_port}"

@@ -18,7 +18,7 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.bench.rig import ENVIRONMENT
 from tests.stress.tenants.ledger import Ledger, secret_of
-from tests.stress.tenants.receivers import Receivers, receivers
+from tests.stress.tenants.receivers import Receivers
 from tests.stress.tenants.seed import PROBE_CAP_S, TOPIC, Population, plan_probes, seed
 from tests.support.endpoints import KEY
 from tests.support.ports import free_port
@@ -116,6 +116,8 @@ class Side:
             name: {"url": f"{origin}/{name}/0", "topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}]}
             for name, origin in zip((BUSY, QUIET), self.receivers.answering, strict=False)
         }
+        for name, own in self.receivers.destinations.items():
+            destinations[name] = {"topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}], **own}
         endpoints = {
             "keys": [{"env": "ENDPOINT_KEY"}],
             "topics": {TOPIC: {}},
@@ -127,8 +129,10 @@ class Side:
         file = self.sandbox.path / f"{self.database}.yaml"
         file.write_text(json.dumps({**settings, "destinations": destinations, "endpoints": endpoints}))
         secrets = {"ENDPOINT_KEY": KEY, **{name.upper(): secret_of(f"/{name}/0") for name in destinations}}
-        argv = [sys.executable, "-m", "relay", "-c", str(file), *arguments]
-        return self.sandbox.start(argv, log=self._log, env={**ENVIRONMENT, **secrets})
+        program = "tests.bench.hosts" if self.population.hosts else "relay"
+        argv = [sys.executable, "-m", program, "-c", str(file), *arguments]
+        trust = self.receivers.chain.environment if self.receivers.chain else {}
+        return self.sandbox.start(argv, log=self._log, env={**ENVIRONMENT, **secrets, **trust})
 
 
 def _peak_mib(pid: int) -> float:
@@ -163,13 +167,13 @@ class Template:
             await connection.execute(f"DROP DATABASE {name} (FORCE)".encode())
 
 
-@contextlib.asynccontextmanager
-async def template(sandbox: Sandbox, postgres: Postgres, name: str, population: Population) -> AsyncIterator[Template]:
-    """Migrates and seeds a database, and serves its receivers."""
+async def template(
+    sandbox: Sandbox, postgres: Postgres, name: str, population: Population, served: Receivers
+) -> Template:
+    """Migrates a database, and seeds it with endpoints at these receivers."""
     dsn = postgres.create_database(name)
     await migrate(dsn, endpoints=True)
-    async with receivers() as served:
-        async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-            await Side(sandbox, name, dsn, connection, population, served).command("sync")
-            await seed(connection, population, served)
-        yield Template(sandbox, postgres, name, population, served)
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        await Side(sandbox, name, dsn, connection, population, served).command("sync")
+        await seed(connection, population, served)
+    return Template(sandbox, postgres, name, population, served)

@@ -1,0 +1,50 @@
+"""The README's table: the relay beside the fastest peer over HTTPS."""
+
+import asyncio
+from dataclasses import asdict
+
+from relay.local.sandbox import Sandbox
+from tests.bench import idle, race
+from tests.bench.deliveries import SHARES
+from tests.bench.measure import Bench
+from tests.bench.running import running
+from tests.bench.sides import PEERS, RELAY, Side
+from tests.bench.tls import Chain
+from tests.stress.https.costs import NEW, WARM
+from tests.support.postgres import Postgres
+
+_NEW_JOBS, _NEW_TURNS = 1_000, 3
+_PROBES = 500
+
+
+def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> dict[str, object]:
+    """Races the fastest peer on warm connections and on new ones, and compares the latency of the first when idle."""
+    with WARM.bench(sandbox, postgres, chain) as bench:
+        peer = _fastest(bench, race.JOBS, "warm")
+        warm = race.race(bench, peer)
+    with NEW.bench(sandbox, postgres, chain) as bench:
+        new_peer = _fastest(bench, _NEW_JOBS, "new")
+        new = race.race(bench, new_peer, _NEW_JOBS, _NEW_TURNS)
+
+    async def latency(side: Side) -> idle.Latency:
+        async with running(sandbox, postgres, side, chain=chain) as started:
+            return await idle.latency(started, _PROBES)
+
+    latencies = [asyncio.run(latency(side)) for side in (RELAY, peer)]
+    idle.table(latencies)
+    return {
+        "warm": {"peer": peer.system, **asdict(warm)},
+        "new": {"peer": new_peer.system, **asdict(new)},
+        "idle_p50_ms": {each.side: round(each.median, 2) for each in latencies},
+    }
+
+
+def _fastest(bench: Bench, jobs: int, kind: str) -> Side:
+    """Runs each peer once."""
+    print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}")
+    per_s = []
+    for peer in PEERS:
+        figures = bench.deliveries(peer, int(jobs * SHARES.get(peer.name, 1)), 500)
+        per_s.append(figures.jobs / figures.wall_s)
+        print(f"{peer.system:24}{per_s[-1]:8.0f}{figures.client_ms:11.3f}", flush=True)
+    return PEERS[per_s.index(max(per_s))]
