@@ -1,8 +1,9 @@
-"""Limits the tests and resends of a tenant over all replicas, so that it cannot aim the relay at a third party."""
+"""Limits a tenant's tests, probes and resends over all replicas, so that it cannot aim the relay at a third party."""
 
 from typing import Literal
 
 from relay.database.connection.pool import Transaction
+from relay.database.row import Row
 from relay.errors import AllowanceError
 from relay.operator.endpoints.scope import Scope
 from relay.rules.text import counted
@@ -23,3 +24,24 @@ async def take(scope: Scope, transaction: Transaction, kind: Literal["test", "re
         sentence = f"a tenant may start {counted(most, kind)} an hour; try again in {duration(left_s)}"
         raise AllowanceError(sentence, retry_after_s=left_s)
     return int(min(wanted, most - used_before))
+
+
+async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, active: bool) -> None:
+    """Counts the probe that a change has made due as a test. Beyond the allowance, the probe waits for its time.
+
+    `before` is the row of `Scope.lock`. An endpoint that is not `active` after the change keeps its planned probe,
+    which is counted when the endpoint is resumed.
+    """
+    # After a 410 the endpoint is disabled without being probing, and its job is due again at once.
+    given_up = before.state == "disabled" and before.state_by == "relay" and before.failing_since is not None
+    if not (before.probing or given_up):
+        return
+    later = {"name": before.name, "probe_at": before.probe_at, "wait_s": None}
+    if not active:
+        await transaction.fetch("endpoint_probe_later", later)
+    elif before.state != "active" or before.probe_at is not None:
+        try:
+            await take(scope, transaction, "test")
+        except AllowanceError as error:
+            wait_s = min(error.retry_after_s, scope.policy.probe_cap_s)
+            await transaction.fetch("endpoint_probe_later", {**later, "wait_s": wait_s})
