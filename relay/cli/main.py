@@ -23,6 +23,7 @@ from relay.cli import output
 from relay.cli.backfill import backfill
 from relay.cli.dead import dead
 from relay.cli.destination import pause, ping, resume
+from relay.cli.disarm import disarm_copy
 from relay.cli.endpoint import endpoint
 from relay.cli.filter_trial import filter_trial
 from relay.cli.ids import advance_ids
@@ -243,7 +244,7 @@ def demo(seconds: int, as_json: bool, tenants: bool) -> None:
 
 _COMMANDS = (
     *(listen, status, job, dead, replay, backfill, route, ping, pause, resume),
-    *(tail, operations, advance_ids, filter_trial, endpoint),
+    *(tail, operations, advance_ids, disarm_copy, filter_trial, endpoint),
 )
 for _command in _COMMANDS:
     main.add_command(_command)

@@ -158,6 +158,7 @@ PLANS: Mapping[str, tuple[str, Parameters]] = {
                     "ids": [*range(1, 101)] if walk == "ids" else []})
     for walk in INDEX
 } | {
+    "count": ("copy_facts", {"cap": 100}),
     "time": ("id_at", {"at": "2026-01-01"}),
     "tail": ("tail", {"since": "2026-01-01", "destination": None, "entity_key": None, "width": 100}),
 }  # fmt: skip

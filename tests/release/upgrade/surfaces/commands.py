@@ -124,6 +124,16 @@ async def failures(outbox: Outbox, unmigrated: str) -> set[str]:
     return found | await _unwritable(outbox) | await _interrupted(outbox)
 
 
+async def disarm(outbox: Outbox, copy: str) -> set[str]:
+    """Returns the surfaces of `relay disarm-copy`. `copy` is the DSN of the empty database surfaces_copy."""
+    await outbox.relay("migrate", RELAY_DATABASE_DSN=copy)
+    found = set()
+    for line in ("disarm-copy other", "disarm-copy surfaces_copy --dry-run --json", "disarm-copy surfaces_copy --json"):
+        code, output, _ = await outbox.relay(*line.split(), RELAY_DATABASE_DSN=copy)
+        found |= {f"exit relay {line}: {code}", *keys(line, output)}
+    return found
+
+
 async def _unwritable(outbox: Outbox) -> set[str]:
     reader, closed_pipe = os.pipe()
     os.close(reader)

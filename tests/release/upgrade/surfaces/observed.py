@@ -27,7 +27,7 @@ _UNDELIVERED = """
 
 
 async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
-    """Runs the scenario in two new databases, and returns the surfaces that it has met."""
+    """Runs the scenario in new databases, and returns the surfaces that it has met."""
     installation = Installation(sandbox, folder, postgres.create_database("surfaces"))
     async with (
         await psycopg.AsyncConnection.connect(installation.dsn, autocommit=True) as connection,
@@ -48,6 +48,7 @@ async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[st
             found |= await sql.of_schema(connection)
             found |= await commands.configurations(outbox)
             found |= await commands.failures(outbox, postgres.create_database("surfaces_unmigrated"))
+            found |= await commands.disarm(outbox, postgres.create_database("surfaces_copy"))
             found |= await commands.listen(outbox)
             found |= await _operate(outbox)
             await _deliver_events(outbox)

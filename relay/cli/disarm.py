@@ -1,0 +1,50 @@
+"""The command for a copy of production."""
+
+import click
+
+from relay.cli import output
+from relay.cli.options import dry_run_option, json_option, why_option
+from relay.cli.runner import actor, async_command, load_settings, open_database, remark
+from relay.operator import disarming
+from relay.rules.text import counted, escaped
+
+
+@click.command("disarm-copy")
+@click.argument("name", metavar="DATABASE")
+@click.option("--despite-sessions", is_flag=True, help="Accept other sessions, such as a pooler's; never replicas.")
+@dry_run_option
+@why_option
+@json_option
+@async_command
+async def disarm_copy(
+    context: click.Context, *, name: str, despite_sessions: bool, dry_run: bool, why: str | None, as_json: bool
+) -> None:
+    """Empty the outbox in a copy of production, so that it cannot reach production's receivers.
+
+    Deletes all jobs, all endpoints with their secrets, the portal's links and sessions, replays, backfills and the
+    registry. This cannot be undone. The audit log stays. Run it as the owner of the tables, before anything else uses
+    the copy, and then run `relay sync`.
+
+    DATABASE must be the name of the database that the configuration leads to. Exits with 5 and changes nothing if it is
+    not, if replicas run on the database, or if others are connected to it.
+
+    \b
+    Example: relay --config staging.yaml disarm-copy shop_staging --dry-run
+    """
+    async with open_database(load_settings(context)) as database:
+        disarmed = await disarming.disarm_copy(
+            database, name, dry_run=dry_run, despite_sessions=despite_sessions, actor=actor(), why=why, tell=remark
+        )
+    click.echo(output.as_json(disarmed) if as_json else _sentence(disarmed))
+
+
+def _sentence(disarmed: disarming.Disarmed) -> str:
+    cap = disarming.COUNTED
+    counts = (
+        f"{counted(disarmed.jobs, 'job', cap=cap)}, {counted(disarmed.endpoints, 'endpoint', cap=cap)}, "
+        f"{counted(disarmed.portal_sessions, 'portal link or session', 'portal links or sessions', cap=cap)} and "
+        f"{counted(disarmed.destinations, 'destination', cap=cap)} from {escaped(disarmed.database)}"
+    )
+    if disarmed.dry_run:
+        return f"would delete {counts}"
+    return f"deleted {counts}; run `relay sync` with this environment's configuration"

@@ -1,0 +1,11 @@
+-- Empties every table except the migrations and the audit log. Only their owner may, and no replica's role.
+--
+-- Unlike DELETE, it takes the same time for any number of rows, and leaves no old versions of them in the tables'
+-- files. The sequences stay, so no id is used again.
+--
+-- locks   ACCESS EXCLUSIVE on these tables, outbox.job first for the reason in lock_tables.sql.
+TRUNCATE outbox.job, outbox.attempt, outbox.expiry, outbox.routing_failure,
+         outbox.replay, outbox.replay_job, outbox.backfill, outbox.backfill_job,
+         outbox.endpoint, outbox.endpoint_chore, outbox.tenant_allowance, outbox.portal_session,
+         outbox.destination, outbox.topic, outbox.endpoint_setting,
+         outbox.replica, outbox.sample, outbox.traffic

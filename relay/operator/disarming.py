@@ -1,0 +1,97 @@
+"""`relay disarm-copy`: deletes everything by which a copy of production could reach production's receivers.
+
+Nothing is merely paused or disabled, because the users of the copy could undo that. Delivered jobs go too, since a
+replay, a backfill or a resend would send them again.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.store.rows import as_jsonb
+from relay.errors import RelayError
+
+#: Where each count ends.
+COUNTED = 100_000
+_LOOK_EVERY_S = 0.25
+_NAMED = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Disarmed:
+    """What was deleted, or with `dry_run` would be. `portal_sessions` includes the links. Counts end at COUNTED."""
+
+    database: str
+    dry_run: bool
+    endpoints: int
+    jobs: int
+    portal_sessions: int
+    destinations: int
+
+
+async def disarm_copy(
+    database: Database,
+    name: str,
+    *,
+    dry_run: bool,
+    despite_sessions: bool,
+    actor: str,
+    why: str | None,
+    tell: Callable[[str], object],
+) -> Disarmed:
+    """Empties the outbox of the database `name` in one transaction. `tell` gets sentences for the operator.
+
+    Raises RelayError, also in a dry run, if the database has another name or is in use.
+    """
+    [[facts]] = await database.transact(("copy_facts", {"cap": COUNTED}))
+    _refuse_wrong_database(facts, name, despite_sessions=despite_sessions)
+    _refuse_obstacles(facts)
+    await _refuse_live_replicas(database, tell)
+    if not dry_run:
+        detail = as_jsonb({"database": name, **({"why": why} if why else {})})
+        operation = {"actor": actor, "verb": "disarm-copy", "job_id": None, "destination": None, "detail": detail}
+        await database.transact(("copy_empty", {}), ("operation", operation))
+    return facts.into(Disarmed, dry_run=dry_run)
+
+
+def _refuse_wrong_database(facts: Row, name: str, *, despite_sessions: bool) -> None:
+    if facts.database != name:
+        raise _refused(f"database.dsn leads to the database {facts.database}, not to {name}; point it at the copy")
+    if facts.sessions and not despite_sessions:
+        raise _refused(
+            f"{name} may be production, since others are connected to it: {', '.join(facts.sessions[:_NAMED])}. "
+            "If it is the copy, stop them, or pass --despite-sessions for those of a pooler or a monitor"
+        )
+
+
+def _refuse_obstacles(facts: Row) -> None:
+    if not facts.permitted:
+        raise _refused("this user may not empty the tables; connect as their owner, as for `relay migrate`")
+    if facts.referring:
+        raise _refused(
+            f"foreign keys of {', '.join(facts.referring)} refer to tables that would be emptied; drop them in the copy"
+        )
+
+
+async def _refuse_live_replicas(database: Database, tell: Callable[[str], object]) -> None:
+    """A fresh copy has the recent beats of production's replicas. Only those of running replicas change."""
+    [first] = await database.transact(("last_beats", {}))
+    alive_s = max((row.alive_s for row in first), default=0.0)
+    if alive_s > 0:
+        tell(f"replicas were alive moments ago; watching for up to {alive_s:.0f} s whether they run on this database")
+    before, end_s = {(row.name, row.seen_at) for row in first}, time.monotonic() + alive_s
+    while time.monotonic() < end_s:
+        await asyncio.sleep(_LOOK_EVERY_S)
+        [rows] = await database.transact(("last_beats", {}))
+        if changed := sorted({name for name, _ in before ^ {(row.name, row.seen_at) for row in rows}}):
+            raise _refused(
+                f"this may be production, since replicas run on it: {', '.join(changed[:_NAMED])}. "
+                "If it is the copy, stop them at once: they can send to production's receivers"
+            )
+
+
+def _refused(reason: str) -> RelayError:
+    return RelayError(f"nothing was changed: {reason}")
