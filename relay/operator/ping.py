@@ -18,6 +18,7 @@ from relay.rules.advice import advice
 from relay.rules.classify import classify
 from relay.rules.redact import credentials, redacted
 from relay.rules.request import headers
+from relay.rules.response import kept_body
 
 TOPIC = "relay.ping"
 
@@ -76,7 +77,9 @@ async def ping(destinations: Iterable[Destination], name: str) -> Pinged:
         now_epoch_s, started_s = time.time(), time.monotonic()
         result = await sender.send(destination, headers(job, destination, int(now_epoch_s)), job.body)
         duration_s = time.monotonic() - started_s
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s, credentials(destination, result))
+    outcome = classify(
+        result, destination.permanent_statuses, now_epoch_s, credentials(destination, result), destination.url
+    )
     answer = result if isinstance(result, Answer) else None
     pinged = Pinged(
         name,
@@ -84,7 +87,7 @@ async def ping(destinations: Iterable[Destination], name: str) -> Pinged:
         status=answer.status if answer else None,
         duration_s=duration_s,
         advice=advice(result, outcome),
-        response=redacted(answer.body, credentials(destination, answer)).decode(errors="replace") if answer else "",
+        response=kept_body(answer, credentials(destination, answer)).decode(errors="replace") if answer else "",
     )
     if isinstance(outcome, Delivered):
         return pinged

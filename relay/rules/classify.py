@@ -6,7 +6,7 @@
 | listed in `permanent_statuses`          | Refused, even for 410: the operator's setting comes first  |
 | 410                                     | Gone                                                       |
 | 429, 503                                | Failed, with the longest wait requested by Retry-After     |
-| 3xx                                     | Failed; never followed. The detail names the Location host |
+| 3xx                                     | Failed; never followed. The detail says what differs       |
 | any other status                        | Failed                                                     |
 | no access token (OAuth 2.0)             | Unauthorized                                               |
 | no usable response                      | Failed, with the sender's error class                      |
@@ -20,7 +20,7 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from http import HTTPStatus
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urljoin, urlsplit
 
 from relay.model.delivery import (
     Answer,
@@ -43,6 +43,7 @@ _SECONDS = re.compile(r"0*([0-9]{1,10}(?:\.[0-9]+)?)")  # 10 digits are 300 year
 _COMMA = re.compile(r"(?<!Mon|Tue|Wed|Thu|Fri|Sat|Sun|day),")
 _QUOTED_CHARACTERS = 30
 _HOST = re.compile(r"[a-z0-9._:-]{1,253}")
+_PORTS = {"http": 80, "https": 443}
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 _MONTH = rf"(?P<month>{'|'.join(_MONTHS)})"
 _TIME = r"(?P<hour>[01][0-9]|2[0-3]):(?P<minute>[0-5][0-9]):(?P<second>[0-5][0-9]|60)"
@@ -55,13 +56,14 @@ _HTTP_DATES = (
 
 
 def classify(
-    result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str] = ()
+    result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str] = (), url: str = ""
 ) -> Outcome:
     """Return the outcome of an attempt by the table above.
 
     `now_epoch_s` (seconds since 1970) is needed only for a Retry-After date in a response without a valid Date header.
-    The detail is one line without control characters. From the response it quotes only the host of a Location and a
-    short Retry-After that is not valid, both without the credentials `withheld`.
+    The detail is one line without control characters. From the response it quotes only the host and port of a
+    Location and a short Retry-After that is not valid, without the credentials `withheld`. It quotes nothing of `url`,
+    to which the request went.
     """
     if isinstance(result, Fault):
         detail = _one_line(result.detail)
@@ -69,7 +71,7 @@ def classify(
     if 200 <= result.status <= 299:
         return Delivered(result.status)
     withheld = tuple(withheld)
-    detail = _status_line(result, withheld)
+    detail = _status_line(result, withheld, url)
     if result.status in permanent_statuses:
         return Refused(ErrorClass.STATUS, detail)
     if result.status == 410:
@@ -150,15 +152,43 @@ def _full_year(two_digits: int, this_year: int) -> int:
     return this_year + (two_digits - this_year + 49) % 100 - 49
 
 
-def _status_line(answer: Answer, withheld: Iterable[str]) -> str:
+def _status_line(answer: Answer, withheld: Iterable[str], url: str) -> str:
     try:
         line = f"{answer.status} {HTTPStatus(answer.status).phrase}"
     except ValueError:
         line = f"{answer.status}, not a standard HTTP status"
     location = answer.headers.get("location")
     if 300 <= answer.status <= 399 and location is not None:
-        line += f", redirect to {_target(location, withheld)} not followed"
+        if (differences := _differences(url, location)) is None:
+            return f"{line}, redirect to {_target(location, withheld)} not followed"
+        if not differences:
+            return f"{line}, redirect to the same URL not followed"
+        return f"{line}, redirect not followed: the new URL has {' and '.join(differences)}"
     return line
+
+
+def _differences(url: str, location: str) -> list[str] | None:
+    """Return how a Location on the host of `url` differs from it, else None. A path or a query may be a secret."""
+    try:
+        old, new = urlsplit(url), urlsplit(urljoin(url, location))
+        if not old.hostname or new.hostname != old.hostname or new.scheme not in _PORTS:
+            return None
+        has_other_port = _port(new) != _port(old) and any(_port(each) != _PORTS.get(each.scheme) for each in (old, new))
+    except ValueError:
+        return None
+    old_path, new_path = old.path or "/", new.path or "/"
+    slashes = {f"{old_path}/": "a trailing slash", old_path.removesuffix("/"): "no trailing slash"}
+    found = (
+        (new.scheme != old.scheme, f"{new.scheme} instead of {old.scheme}"),
+        (has_other_port, f"port {_port(new)}"),
+        (new_path != old_path, slashes.get(new_path, "another path")),
+        (new.query != old.query, "another query" if new.query else "no query"),
+    )
+    return [words for differs, words in found if differs]
+
+
+def _port(url: SplitResult) -> int | None:
+    return url.port or _PORTS.get(url.scheme)
 
 
 def _target(location: str, withheld: Iterable[str]) -> str:

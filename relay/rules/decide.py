@@ -31,7 +31,8 @@ from relay.model.delivery import (
 from relay.model.destination import Destination
 from relay.rules.backoff import delay_s
 from relay.rules.classify import classify
-from relay.rules.redact import credentials, redacted
+from relay.rules.redact import credentials
+from relay.rules.response import kept_body
 
 
 def decide(
@@ -42,13 +43,15 @@ def decide(
     `job.attempts` includes this attempt. The job's own `max_attempts`, if set, replaces the destination's. `rng`
     (0 <= rng < 1) feeds the jitter. `now_epoch_s` is used only if Retry-After is a date.
     """
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s, credentials(destination, result))
+    outcome = classify(
+        result, destination.permanent_statuses, now_epoch_s, credentials(destination, result), destination.url
+    )
     if isinstance(outcome, Delivered):
         return Settlement(job, "done", duration_s=duration_s, answer=outcome.status)
 
     def failure(error_class: ErrorClass, detail: str) -> Failure:
         if isinstance(result, Answer):
-            response = redacted(result.body, credentials(destination, result))
+            response = kept_body(result, credentials(destination, result))
             return Failure(error_class, detail, duration_s, result.status, response)
         return Failure(error_class, detail, duration_s)
 

@@ -16,8 +16,9 @@ from relay.operator.endpoints.scope import Scope
 from relay.rules.classify import classify
 from relay.rules.endpoint_attempt import concealed
 from relay.rules.endpoint_destination import as_destination
-from relay.rules.redact import credentials, redacted
+from relay.rules.redact import credentials
 from relay.rules.request import headers
+from relay.rules.response import kept_body
 from relay.rules.topics import patterns_of
 
 
@@ -88,9 +89,9 @@ async def _send(destination: Destination, job: Job) -> Trial:
         result = concealed(await sender.send(destination, sent, job.body))
         duration_s = time.monotonic() - started_s
     withheld = list(credentials(destination, result))
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld)
+    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld, destination.url)
     if isinstance(result, Answer):
-        status, error_class, response = result.status, "status", redacted(result.body, withheld)
+        status, error_class, response = result.status, "status", kept_body(result, withheld)
     else:
         status, error_class, response = None, result.error_class.value, b""
     return Trial(

@@ -98,6 +98,11 @@ def test_a_credential_in_a_quoted_header_is_withheld(
     assert stored(Answer(status, {name: value}, b""), configured(loaded, BEARER, "S3cr3t")).detail.endswith(end)
 
 
+def test_a_response_in_another_charset_is_stored_in_utf_8(loaded: Load) -> None:
+    answer = Answer(401, {"content-type": "text/plain; charset=ISO-8859-1"}, "ungültig: S3cr3t".encode("latin-1"))
+    assert stored(answer, configured(loaded, BEARER, "S3cr3t")).response.decode() == "ungültig: [withheld]"
+
+
 async def test_an_access_token_is_withheld_from_body_and_detail(oauth: Setting) -> None:
     async def repeat(arrival: Arrival) -> web.StreamResponse:
         value = arrival.headers["Authorization"]

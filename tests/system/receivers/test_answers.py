@@ -36,6 +36,12 @@ async def test_a_redirect_is_not_followed_and_its_host_is_recorded(receivers: Re
     assert other.connections == []
 
 
+async def test_a_redirect_on_the_same_host_is_recorded_with_what_differs(receivers: Receivers) -> None:
+    response = b"HTTP/1.1 308 X\r\nLocation: /moved\r\n%s" % NO_BODY
+    result = await receivers.deliver(receivers.destination(), answering(response))
+    assert "redirect not followed: the new URL has another path" in await receivers.detail(result.job)
+
+
 @pytest.mark.parametrize("interim", [b"100 Continue\r\n", b"103 Early Hints\r\nLink: </a>; rel=preload\r\n"])
 async def test_an_interim_response_is_skipped(receivers: Receivers, interim: bytes) -> None:
     result = await receivers.deliver(receivers.destination(), answering(b"HTTP/1.1 " + interim + b"\r\n", OK))

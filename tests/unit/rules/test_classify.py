@@ -83,12 +83,35 @@ def test_the_detail_of_a_redirect_has_only_the_host(location: str, text: str) ->
     assert result == Failed(ErrorClass.STATUS, f"307 Temporary Redirect, redirect to {text} not followed")
 
 
+@pytest.mark.parametrize(
+    ("url", "location", "end"),
+    [
+        ("http://a.test/secret", "https://a.test/secret", "has https instead of http"),
+        ("http://a.test/secret", "https://A.test:443/secret/", "has https instead of http and a trailing slash"),
+        ("http://a.test:8080/secret", "https://a.test/secret", "has https instead of http and port 443"),
+        ("https://a.test/secret?secret", "/secret/?secret", "has a trailing slash"),
+        ("https://a.test/secret/", "../secret", "has no trailing slash"),
+        ("https://a.test/secret", "//a.test:8443/secret", "has port 8443"),
+        ("https://a.test/secret", "/login?next=secret", "has another path and another query"),
+        ("https://a.test/secret?secret", "/secret", "has no query"),
+        ("https://a.test", "https://a.test/#secret", "redirect to the same URL not followed"),
+        ("https://a.test/secret", "https://www.a.test/secret", "redirect to host www.a.test not followed"),
+        ("https://a.test/secret", "https://a.test:secret/", "redirect to host a.test not followed"),
+    ],
+)
+def test_a_redirect_on_the_same_host_says_what_differs_and_quotes_no_path(url: str, location: str, end: str) -> None:
+    result = classify(Answer(308, {"location": location}, b""), NONE, NOW, url=url)
+    assert isinstance(result, Failed)
+    assert result.detail.endswith(end)
+    assert "secret" not in result.detail
+
+
 @given(
     st.integers(-10, 10**6).filter(lambda status: not 200 <= status <= 299),
     st.dictionaries(st.sampled_from(["location", "retry-after", "date"]), st.text()),
 )
 def test_no_response_puts_control_characters_into_the_detail(status: int, headers: dict[str, str]) -> None:
-    result = classify(Answer(status, headers, b""), NONE, NOW)
+    result = classify(Answer(status, headers, b""), NONE, NOW, url="https://a.test/hook")
     assert isinstance(result, Failed | Gone)
     assert result.detail.isprintable()
     assert len(result.detail) < 500
