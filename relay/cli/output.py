@@ -1,7 +1,6 @@
 """Formats results: aligned tables and sentences for people, one JSON object per line for machines."""
 
 import dataclasses
-import json
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -18,6 +17,7 @@ from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
 from relay.rules.discard import described
+from relay.rules.json_text import write_json
 from relay.rules.redrive import JobSummary, Report
 from relay.rules.text import by_name, counted, escaped, printable_json
 from relay.rules.times import TimeRange, instant
@@ -37,7 +37,7 @@ def as_json(value: Any, time_range: TimeRange | None = None) -> str:
     fields = dataclasses.asdict(value)
     if time_range is not None:
         fields["range"] = dataclasses.asdict(time_range)
-    return printable_json(json.dumps(fields, default=_json_value, ensure_ascii=False))
+    return printable_json(write_json(fields, default=_json_value, ensure_ascii=False))
 
 
 def _json_value(value: object) -> str:

@@ -1,6 +1,5 @@
 """Checks what a tenant enters for an endpoint. Each function raises InvalidFieldError, which repeats no credential."""
 
-import json
 from collections.abc import Mapping
 
 from relay.config.url import host, normalized, webhook
@@ -9,8 +8,10 @@ from relay.model.endpoint import EndpointPolicy
 from relay.model.filter import Filter
 from relay.rules.egress import is_address, refusal
 from relay.rules.filter_syntax import parse_filter
+from relay.rules.json_text import read_json
 from relay.rules.request import header_fault
 from relay.rules.signing import endpoint_key
+from relay.rules.text import printable_json
 
 # outbox.check_endpoint has the same limits.
 LONGEST_URL = 2_048
@@ -69,9 +70,20 @@ def checked_secret(text: str) -> str:
     return text
 
 
-def checked_filter(text: str) -> Filter:
-    """Return the filter in JSON text."""
+def checked_filter(text: str, *, in_force: bool = False) -> Filter:
+    """Return the filter in JSON text, whose numbers keep all their digits.
+
+    A filter that is `in_force` was accepted when it was stored. If it repeats a key, the last value counts.
+    """
     try:
-        return parse_filter(json.loads(text))
-    except (ValueError, RecursionError) as error:
+        return parse_filter(read_json(text, keep_repeated=not in_force))
+    except ValueError as error:
         raise InvalidFieldError("filter", str(error)) from None
+
+
+def shown_filter(text: str | None) -> str:
+    """Return a stored filter for its author: a valid one on one line, any other as it is, and "" for none."""
+    try:
+        return printable_json(checked_filter(text).text) if text else ""
+    except InvalidFieldError:
+        return text or ""

@@ -1,6 +1,7 @@
 """What a scalar of YAML means: the core schema of YAML 1.2, in which dates and words such as `yes` are text."""
 
 import base64
+import math
 import re
 from decimal import Decimal
 
@@ -21,7 +22,7 @@ _INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _ANY_BASE = re.compile(r"[-+]?(0b[01]+|0o[0-7]+|0x[0-9a-fA-F]+)")
 _LEADING_ZERO = re.compile(r"[-+]?0[0-9]")
-_DECIMAL = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?")
+_DECIMAL = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 # The spellings that mean something else in YAML 1.1: 010 is 8, 1:30 is 90, and 08 is text.
 _OCTAL_1_1 = re.compile(r"\+?0_*[0-7][0-7_]*")
 _BASE_60_1_1 = re.compile(r"\+?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9]*)?")
@@ -59,8 +60,11 @@ def require_as_written(node: ScalarNode, value: Value) -> None:
     text = str(node.value)
     if type(value) is int and _LEADING_ZERO.match(text):
         raise ValueError("number with a leading zero; quote it if it is text, or remove the zero")
-    if type(value) is float and _DECIMAL.fullmatch(text) and Decimal(text) != Decimal(repr(value)):
-        raise ValueError("number that would be rounded; write at most 15 digits, or quote it if it is text")
+    if type(value) is float and math.isfinite(value) and _DECIMAL.fullmatch(text):
+        # A number that has become 0 may have an exponent that is too large for a Decimal.
+        written = Decimal(text if value else text.lower().partition("e")[0])
+        if written != Decimal(repr(value)):
+            raise ValueError("number that would be rounded; write at most 15 digits, or quote it if it is text")
 
 
 def spelled_number(text: str) -> int | float | None:

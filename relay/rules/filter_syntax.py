@@ -6,12 +6,14 @@ PATH is a singular query of JSONPath (RFC 9535): it has only names and indexes, 
 limits below therefore bound the cost of every filter, whoever writes it and whatever the payload is.
 """
 
+import contextlib
 import json
 import math
 import re
 from decimal import Decimal
 
 from relay.model.filter import Comparison, Exists, Filter, Junction, OneOf, Path, Predicate, Prefix
+from relay.rules.json_text import Number, RepeatedKeys, write_json
 
 MOST_TESTS = 100
 MOST_VALUES = 1_000
@@ -41,7 +43,7 @@ class FilterError(ValueError):
 def parse_filter(written: object) -> Filter:
     """Returns the filter. Raises FilterError."""
     predicate = _Reader().predicate(written, (), level=1)
-    return Filter(json.dumps(written, ensure_ascii=False), predicate)
+    return Filter(write_json(written, ensure_ascii=False), predicate)
 
 
 class _Reader:
@@ -55,6 +57,8 @@ class _Reader:
         """Returns the predicate of a filter, or of a part of one."""
         if not isinstance(written, dict) or not written:
             raise FilterError(place, f"expected a test such as {_EXAMPLE}, or one of all, any and not")
+        if isinstance(written, RepeatedKeys):
+            raise FilterError(place, "has the same key twice; list the parts under all or any")
         if level > MOST_LEVELS:
             raise FilterError(place, f"more than {MOST_LEVELS} levels; nest all, any and not less deeply")
         for key in written:
@@ -123,6 +127,9 @@ class _Reader:
             case float() if math.isfinite(written):
                 # The shortest text of a float is the number that was written: 19.99, and not 19.989999….
                 return Decimal(repr(written))
+            case Number() if math.isfinite(float(written.text)):
+                with contextlib.suppress(ArithmeticError):  # an exponent that not even a Decimal can have
+                    return Decimal(written.text)
         expected = f"text of at most {LONGEST_TEXT} characters, a finite number, true, false or null"
         raise FilterError(place, f"expected {expected}")
 

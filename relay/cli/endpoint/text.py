@@ -1,6 +1,5 @@
 """Formats the results of `relay endpoint` for people."""
 
-import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -29,7 +28,7 @@ def endpoint_text(endpoint: Endpoint) -> str:
         ("headers", ", ".join(endpoint.header_names or ())),
         ("description", endpoint.description),
         ("topics", ", ".join(endpoint.topics)),
-        ("filter", endpoint.filter and json.dumps(endpoint.filter)),
+        ("filter", endpoint.filter_text),
         ("on_dead", endpoint.on_dead),
         ("state", f"{endpoint.state} since {instant(endpoint.state_since)}"),
         ("got no jobs", missed),

@@ -1,12 +1,11 @@
 """Lists and shows the endpoints of a tenant."""
 
 import contextlib
-import json
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Literal
 
-from relay.config.endpoint_input import checked_filter
+from relay.config.endpoint_input import checked_filter, shown_filter
 from relay.database.row import Row
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.endpoint import Credentials, EndpointState
@@ -14,6 +13,7 @@ from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
 from relay.rules import endpoint_why
 from relay.rules.endpoint_why import EndpointCondition
+from relay.rules.json_text import read_json
 
 #: The counts of an endpoint's jobs stop here.
 COUNT_CAP = 1_000
@@ -25,7 +25,8 @@ class Endpoint:
 
     `url` and `header_names` are null if they are withheld or cannot be decrypted; `origin` is no secret. No jobs were
     copied for it between `missed_from` and `missed_until`. `waiting` and `dead` count jobs up to 1,000. `blocking_job`
-    is the first dead job that blocks its entity.
+    is the first dead job that blocks its entity. `filter` is null if the stored one is invalid. `filter_text` has it
+    as JSON text in either case, for clients whose parser rounds numbers.
     """
 
     name: str
@@ -36,6 +37,7 @@ class Endpoint:
     description: str
     topics: list[str]
     filter: dict[str, Any] | None
+    filter_text: str | None
     on_dead: Literal["block", "skip"]
     idempotency_key: str | None
     created_at: datetime
@@ -88,10 +90,10 @@ def _filter(text: str | None) -> object:
     if text is None:
         return None
     try:
-        checked_filter(text)
+        checked_filter(text, in_force=True)
     except InvalidFieldError:
         return None
-    return json.loads(text)
+    return read_json(text, keep_repeated=False)
 
 
 def _endpoint(scope: Scope, row: Row, *, with_url: bool) -> Endpoint:
@@ -108,6 +110,7 @@ def _endpoint(scope: Scope, row: Row, *, with_url: bool) -> Endpoint:
         url=credentials and credentials.url,
         header_names=credentials and [header for header, _ in credentials.headers],
         filter=_filter(row.filter),
+        filter_text=shown_filter(row.filter) or None,
         next_try_at=endpoint_why.next_try_at(condition),
         why=why,
     )

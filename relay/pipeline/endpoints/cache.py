@@ -28,7 +28,7 @@ _BUSY_IN_A_TRIM = 200
 # Thousands of endpoints may lack the same key, so the log names only one of them in this time.
 _LOGGED_EVERY_S = 60.0
 
-_filter = functools.lru_cache(maxsize=256)(checked_filter)
+_filter = functools.lru_cache(maxsize=256)(functools.partial(checked_filter, in_force=True))
 
 
 class Screened(NamedTuple):

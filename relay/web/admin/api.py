@@ -15,6 +15,7 @@ from starlette.routing import Route
 
 from relay.model.destination import Role
 from relay.operator.traffic import PERIODS
+from relay.rules.json_text import write_json
 from relay.web.admin import deprecated
 from relay.web.admin.access import actor
 from relay.web.admin.guard import ApiHandler, Guard, body
@@ -57,7 +58,7 @@ class ApiResponse(JSONResponse):
     def render(self, content: Any) -> bytes:
         """Implements the interface of starlette."""
         plain = dataclasses.asdict(content) if dataclasses.is_dataclass(content) else content  # type: ignore[arg-type]
-        return json.dumps(plain, default=_plain).encode()
+        return write_json(plain, default=_plain).encode()
 
 
 def _plain(value: object) -> object:

@@ -1,10 +1,10 @@
 """The form with which a customer adds or changes an endpoint."""
 
-import json
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Self
 
+from relay.config.endpoint_input import checked_filter
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.changes import NO_FILTER, Fields
 from relay.operator.endpoints.viewing import Endpoint
@@ -27,7 +27,7 @@ class EndpointForm:
     @classmethod
     def of(cls, endpoint: Endpoint) -> Self:
         """Returns the form for an endpoint. The values of its headers are never shown."""
-        written = json.dumps(endpoint.filter, ensure_ascii=False) if endpoint.filter else ""
+        written = endpoint.filter_text or ""
         return cls(endpoint.url or "", endpoint.description, tuple(endpoint.topics), written, endpoint.on_dead)
 
     @classmethod
@@ -50,6 +50,13 @@ class EndpointForm:
         if not self.topics:
             raise InvalidFieldError("topics", "choose at least one")
         return Fields(self.url, self.topics, self.description, self._headers(), self.filter or NO_FILTER, self.on_dead)
+
+    def changes_of(self, endpoint: Endpoint) -> Fields:
+        """Returns `fields` without a valid filter that is unchanged. As it is shown, it may not fit the database."""
+        if self.filter != endpoint.filter_text:
+            return self.fields()
+        checked_filter(self.filter)
+        return replace(self.fields(), filter=None)
 
     def _headers(self) -> dict[str, str] | None:
         lines = [line.partition(":") for line in self.headers.splitlines() if line.strip()]

@@ -52,7 +52,7 @@ class EndpointPages(Pages):
             visit,
             "endpoint.html",
             endpoint=endpoint,
-            filter=EndpointForm.of(endpoint).filter,
+            filter=endpoint.filter_text,
             held=await waiting.held_entities(scope, endpoint),
             recent=await history.list_jobs(scope, history.JobFilter(endpoint=endpoint.name), most=_RECENT),
             policy=self.policy,
@@ -78,7 +78,7 @@ class EndpointPages(Pages):
         endpoint, form = await self.endpoint(visit), EndpointForm.sent(visit)
         with refused_as(_BUSY):
             try:
-                await changes.change(self.scope(visit), endpoint.name, form.fields())
+                await changes.change(self.scope(visit), endpoint.name, form.changes_of(endpoint))
             except InvalidFieldError as error:
                 return await self._form(visit, endpoint, form, error)
         return visit.redirect(f"/endpoints/{endpoint.name}", done="saved")

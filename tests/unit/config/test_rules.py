@@ -35,7 +35,12 @@ def test_a_bad_filter_is_refused_with_its_line(refused: Refused) -> None:
 
 
 @pytest.mark.parametrize(
-    ("number", "sentence"), [("01234", "number with a leading zero"), ("1234567890.123456789", "would be rounded")]
+    ("number", "sentence"),
+    [
+        ("01234", "number with a leading zero"),
+        ("1234567890.123456789", "would be rounded"),
+        ("1e-400", "would be rounded"),
+    ],
 )
 def test_a_filter_refuses_a_number_that_would_not_equal_the_same_characters_in_a_payload(
     refused: Refused, number: str, sentence: str

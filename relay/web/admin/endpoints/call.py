@@ -1,6 +1,5 @@
 """Reads a request to the API for endpoints. Whatever is invalid raises InvalidFieldError."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -12,15 +11,16 @@ from starlette.requests import Request
 from relay.errors import InvalidFieldError
 from relay.model.destination import Role
 from relay.operator.endpoints.changes import Fields
+from relay.rules.json_text import Number, RepeatedKeys, read_json, write_json
 from relay.rules.times import parse_time
 
 # For each type of a JSON schema, the types of Python's parser and the words for an error.
 _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "string": ((str,), "text"),
-    "number": ((int, float), "a number"),
+    "number": ((int, float, Number), "a number"),
     "boolean": ((bool,), "true or false"),
     "array": ((list,), "a list"),
-    "object": ((dict,), "an object"),
+    "object": ((dict, RepeatedKeys), "an object"),
     "null": ((type(None),), "null"),
 }
 
@@ -69,7 +69,7 @@ class Call:
         """The settings of an endpoint in the body."""
         plain = {name: self.given.get(name) for name in ("url", "topics", "description", "headers", "on_dead")}
         try:
-            return Fields(**plain, filter=json.dumps(self.given["filter"]) if "filter" in self.given else None)
+            return Fields(**plain, filter=write_json(self.given["filter"]) if "filter" in self.given else None)
         except RecursionError:
             raise InvalidFieldError("filter", "is nested too deeply") from None
 
@@ -77,9 +77,9 @@ class Call:
 def parsed(body: bytes, schema: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the fields of a JSON body, which have the names and types in `schema`. No body is an empty object."""
     try:
-        given = json.loads(body or b"{}", parse_constant=_refuse_constant)
-    except (ValueError, RecursionError):
-        given = None
+        given = read_json(body or b"{}")
+    except ValueError as error:
+        raise InvalidFieldError("body", f"expected a JSON object ({error})") from None
     if not isinstance(given, dict):
         raise InvalidFieldError("body", "expected a JSON object")
     for name, value in given.items():
@@ -89,11 +89,8 @@ def parsed(body: bytes, schema: Mapping[str, Any]) -> dict[str, Any]:
     for name in schema.get("required", ()):
         if name not in given:
             raise InvalidFieldError(name, "is required")
-    return given
-
-
-def _refuse_constant(name: str) -> None:
-    raise ValueError(f"{name} is not JSON")
+    # Only the numbers within a filter need all their digits.
+    return {name: float(value.text) if isinstance(value, Number) else value for name, value in given.items()}
 
 
 def _check_type(name: str, value: object, schema: Mapping[str, Any], where: str = "") -> None:

@@ -1,7 +1,6 @@
 """What each route of the API for endpoints does. A handler returns the content of the response."""
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
@@ -20,6 +19,7 @@ from relay.operator.endpoints import (
     viewing,
 )
 from relay.operator.endpoints.scope import Scope, check_text
+from relay.rules.json_text import read_json
 from relay.web.admin.endpoints.call import Call
 from relay.web.admin.service import AdminService
 
@@ -79,7 +79,7 @@ class Handlers:
 
     async def _topics(self, _: Call) -> object:
         topics = await catalogue.topics(self._service.tenants.database)
-        return {"topics": [{**each._asdict(), "example": json.loads(each.example or "null")} for each in topics]}
+        return {"topics": [{**each._asdict(), "example": read_json(each.example or "null")} for each in topics]}
 
     async def _list(self, call: Call) -> object:
         return {"endpoints": await viewing.list_endpoints(self._scope(call), with_url=call.role != "viewer")}

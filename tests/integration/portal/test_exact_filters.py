@@ -1,0 +1,113 @@
+"""The filter of an endpoint is read, shown and saved as it was written, or refused."""
+
+import html
+import re
+from collections.abc import AsyncIterator
+
+import httpx
+import pytest
+
+from relay.config.endpoint_input import checked_filter
+from relay.errors import InvalidFieldError
+from relay.rules.filters import evaluate
+from tests.conftest import Connection
+from tests.integration.portal.site import Customer, text
+from tests.integration.tenants.conftest import URL, added, installation, rows  # noqa: F401 - a fixture
+from tests.integration.tenants.policy import POLICY
+from tests.integration.web.site import TOKENS, log_in, site
+from tests.support.replica import Installation
+
+EXACT = '{"path": "$.a", "in": [1.000000000000000001, 1e-400, 19.90, 12345678901234567890123]}'
+TWICE = '{"path": "$.a", "eq": 1, "eq": 2}'
+ENDPOINTS = "/admin/api/v1/tenants/acme/endpoints"
+
+
+@pytest.fixture
+async def api(database: str) -> AsyncIterator[httpx.AsyncClient]:
+    async with site(database, endpoints=POLICY) as found, found.program(TOKENS["admin"]) as client:
+        client.headers["Origin"] = found.origin
+        yield client
+
+
+async def stored(connection: Connection) -> list[str]:
+    return [each for (each,) in await rows(connection, "SELECT filter::text FROM outbox.endpoint")]
+
+
+async def by_sql(connection: Connection, written: str) -> str:
+    [(name,)] = await rows(connection, "SELECT outbox.add_endpoint('acme', %s, filter => %s::json)", URL, written)
+    return str(name)
+
+
+async def save_again(customer: Customer, name: str) -> httpx.Response:
+    page = await customer.get(f"/endpoints/{name}/settings")
+    [shown] = re.findall(r'name="filter"[^>]*>(.*?)</textarea>', page.text, re.DOTALL)
+    return await customer.post(
+        f"/endpoints/{name}/settings", {"url": URL, "topics": "*", "filter": html.unescape(shown)}
+    )
+
+
+@pytest.mark.parametrize(
+    ("number", "passes"), [("1.000000000000000001", True), ("1.0", False), ("1e-400", True), ("0", False)]
+)
+def test_a_number_is_compared_with_all_its_digits(number: str, *, passes: bool) -> None:
+    assert evaluate(checked_filter(EXACT), b'{"a": %s}' % number.encode()) is passes
+
+
+async def test_the_api_stores_and_returns_every_digit(api: httpx.AsyncClient, connection: Connection) -> None:
+    answer = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {EXACT}}}')
+    assert f'"filter": {EXACT}' in answer.text
+    assert [answer.json()["endpoint"]["filter_text"]] == await stored(connection) == [EXACT]
+
+
+async def test_the_portal_stores_every_digit(customer: Customer, connection: Connection) -> None:
+    await customer.post("/endpoints/new", {"url": URL, "topics": "*", "filter": EXACT})
+    assert await stored(connection) == [EXACT]
+
+
+async def test_the_command_line_stores_and_prints_every_digit(installation: Installation) -> None:  # noqa: F811
+    for options in ((), ("--json",)):
+        assert EXACT in (await installation.command("endpoint", "add", "acme", URL, "--filter", EXACT, *options)).output
+
+
+async def test_a_filter_from_sql_is_shown_and_saved_again_exactly(
+    customer: Customer, api: httpx.AsyncClient, connection: Connection
+) -> None:
+    name = await by_sql(connection, EXACT)
+    await log_in(api, TOKENS["viewer"])
+    assert EXACT in await customer.read(f"/endpoints/{name}")
+    assert EXACT in text(await api.get(f"/admin/endpoints/{name}"))
+    assert (await save_again(customer, name)).status_code == 303
+    assert await stored(connection) == [EXACT]
+
+
+@pytest.mark.parametrize("written", [TWICE, '{"path": "$.a", "equals": 1}'])
+async def test_saving_the_form_does_not_remove_an_invalid_filter(
+    customer: Customer, connection: Connection, written: str
+) -> None:
+    assert (await save_again(customer, await by_sql(connection, written))).status_code == 400
+    assert await stored(connection) == [written]
+
+
+async def test_the_api_refuses_a_key_that_is_repeated(api: httpx.AsyncClient) -> None:
+    answer = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {{"not": {TWICE}}}}}')
+    assert answer.json()["error"] == "filter: has the same key twice; list the parts under all or any"
+
+
+def test_a_filter_in_force_that_repeats_a_key_keeps_working() -> None:
+    assert evaluate(checked_filter(TWICE, in_force=True), b'{"a": 2}') is True
+
+
+@pytest.mark.parametrize(
+    ("written", "sentence"),
+    [
+        ("total > 100", "not valid JSON at character 1 of line 1"),
+        ('{"path": "$.a",', "not valid JSON: it ends too early"),
+        ('{"path": "$.a", "eq": NaN}', "not valid JSON: it has no NaN"),
+        pytest.param("[" * 100_000, "nested too deeply", id="deep"),
+        pytest.param('{"path": "$.a", "eq": %s}' % ("9" * 5_000), "a finite number", id="long"),
+        ('{"path": "$.a", "eq": 1e-99999999999999999999}', "a finite number"),
+    ],
+)
+def test_what_cannot_be_read_is_refused_in_plain_words(written: str, sentence: str) -> None:
+    with pytest.raises(InvalidFieldError, match=sentence):
+        checked_filter(written)
