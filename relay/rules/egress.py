@@ -4,6 +4,7 @@ The check applies to the resolved address that the socket then connects to, so a
 later cannot evade it. Operators choose the destinations, so private addresses are allowed by default (`any`). Addresses
 that cannot be a webhook, and addresses where clouds serve credentials, are refused by every policy. For an IPv6 address
 that embeds an IPv4 address (mapped, NAT64, 6to4, Teredo), the embedded one is checked, since packets are routed there.
+A NAT64 prefix from a network's own addresses cannot be recognised, so its translator has to refuse private addresses.
 """
 
 import functools
@@ -24,11 +25,36 @@ _LOW_32_BITS_ARE_IPV4 = (
     IPv6Network("::ffff:0:0/96"),  # IPv4-mapped
     IPv6Network("::ffff:0:0:0/96"),  # IPv4-translated, RFC 2765
     IPv6Network("64:ff9b::/96"),  # NAT64, RFC 6052
-    IPv6Network("64:ff9b:1::/48"),  # NAT64 for local use, RFC 8215
 )
+_LOCAL_NAT64 = IPv6Network("64:ff9b:1::/48")  # RFC 8215
+_LOCAL_NAT64_LENGTHS = (96, 64, 56, 48)  # those of RFC 6052, section 2.2, that fit into it
 _NAME_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-_.")
 _LONGEST_LABEL = 63  # RFC 1035, section 2.3.4
 _GLOBAL_UNICAST = IPv6Network("2000::/3")  # the only IPv6 space that is allocated so far
+# IANA's two registries of special-purpose addresses, as far as _GLOBAL_UNICAST, _NEVER and _reached leave them open.
+# The few blocks that are globally reachable serve other protocols, often from the nearest router. `is_global` of the
+# standard library has another list in almost every release of Python.
+_SPECIAL: tuple[_Network, ...] = (
+    IPv4Network("10.0.0.0/8"),  # private
+    IPv4Network("100.64.0.0/10"),  # shared by a provider's customers
+    IPv4Network("127.0.0.0/8"),  # loopback
+    IPv4Network("172.16.0.0/12"),  # private
+    IPv4Network("192.0.0.0/24"),  # IETF protocols
+    IPv4Network("192.0.2.0/24"),  # documentation
+    IPv4Network("192.31.196.0/24"),  # AS112
+    IPv4Network("192.52.193.0/24"),  # multicast tunnels
+    IPv4Network("192.88.99.0/24"),  # relays of 6to4 and 6a44
+    IPv4Network("192.168.0.0/16"),  # private
+    IPv4Network("192.175.48.0/24"),  # AS112
+    IPv4Network("198.18.0.0/15"),  # benchmarks
+    IPv4Network("198.51.100.0/24"),  # documentation
+    IPv4Network("203.0.113.0/24"),  # documentation
+    IPv4Network("240.0.0.0/4"),  # reserved
+    IPv6Network("2001::/23"),  # IETF protocols
+    IPv6Network("2001:db8::/32"),  # documentation
+    IPv6Network("2620:4f:8000::/48"),  # AS112
+    IPv6Network("3fff::/20"),  # documentation
+)
 _NEVER: tuple[tuple[_Network, str], ...] = (
     (IPv4Network("169.254.0.0/16"), "link-local, where clouds serve credentials"),
     (IPv6Network("fe80::/10"), "link-local"),
@@ -138,13 +164,25 @@ def _reached(ip: _Address) -> tuple[_Address, ...]:
         return (ip,)
     if any(ip in network for network in _LOW_32_BITS_ARE_IPV4):
         return (IPv4Address(int(ip) & 0xFFFF_FFFF),)
+    if ip in _LOCAL_NAT64:
+        return _translations(ip)
     if int(ip) >> 32 == 0 and int(ip) > 1:  # IPv4-compatible, RFC 4291 section 2.5.5.1
         return (IPv4Address(int(ip)),)
     if ip.sixtofour is not None:
         return (ip.sixtofour,)
-    if ip.teredo is not None:
-        return ip.teredo
-    return (ip,)
+    return ip.teredo or (ip,)
+
+
+def _translations(ip: IPv6Address) -> tuple[IPv4Address, ...]:
+    """Returns the IPv4 address for each length of the prefix, since only the translator knows which one it has.
+
+    Translators ignore the bits after the address, so these do not reveal the length either. A wrong length mostly gives
+    an address in 0.0.0.0/8. No connection reaches that or a multicast address, so they count only if no other is left.
+    """
+    packed = ip.packed[:8] + ip.packed[9:]  # bits 64 to 71 are never part of the address
+    starts = (length // 8 - (length > 64) for length in _LOCAL_NAT64_LENGTHS)
+    every = tuple(IPv4Address(packed[start : start + 4]) for start in starts)
+    return tuple(each for each in every if each.packed[0] != 0 and not each.is_multicast) or every
 
 
 def _allowed(ip: _Address, policy: str | tuple[str, ...]) -> bool:
@@ -152,7 +190,7 @@ def _allowed(ip: _Address, policy: str | tuple[str, ...]) -> bool:
         case "any":
             return True
         case "public":
-            return ip.is_global and (ip.version == 4 or ip in _GLOBAL_UNICAST)
+            return (ip.version == 4 or ip in _GLOBAL_UNICAST) and not any(ip in network for network in _SPECIAL)
         case tuple():
             return any(ip in network for network in _networks(policy))
         case _:

@@ -1,4 +1,4 @@
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 import pytest
 from hypothesis import given
@@ -20,6 +20,27 @@ NEVER_IPV4 = [
     "192.0.0.192",
 ]
 NEVER_IPV6 = ["fe80::1", "fe80::1%eth0", "febf::1%25eth0", "ff02::1", "::", "fd00:ec2::254", "fd20:ce::254"]
+# IANA's IPv4 and IPv6 Special-Purpose Address Registries, without the blocks that embed an IPv4 address.
+REGISTERED = [
+    *("0.0.0.0/8", "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24"),
+    *("192.0.0.0/29", "192.0.0.8/32", "192.0.0.9/32", "192.0.0.10/32", "192.0.0.170/31", "192.0.2.0/24"),
+    *("192.31.196.0/24", "192.52.193.0/24", "192.88.99.0/24", "192.88.99.2/32", "192.168.0.0/16", "192.175.48.0/24"),
+    *("198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24", "240.0.0.0/4", "255.255.255.255/32"),
+    *("::1/128", "::/128", "100::/64", "100:0:0:1::/64", "2001::/23", "2001:1::1/128", "2001:1::2/128"),
+    *("2001:1::3/128", "2001:2::/48", "2001:3::/32", "2001:4:112::/48", "2001:10::/28", "2001:20::/28"),
+    *("2001:30::/28", "2001:db8::/32", "2620:4f:8000::/48", "3fff::/20", "5f00::/16", "fc00::/7", "fe80::/10"),
+]
+LOCAL_PREFIXES = ["64:ff9b:1::/48", "64:ff9b:1::/56", "64:ff9b:1::/64", "64:ff9b:1::/96"]
+
+
+def translated(prefix: str, address: str, suffix: int = 0) -> str:
+    """Returns the address below a NAT64 prefix (RFC 6052, section 2.2), with `suffix` in each byte that is left."""
+    network = ip_network(prefix)
+    packed = bytearray(network.network_address.packed)
+    places = [place for place in range(network.prefixlen // 8, 16) if place != 8]
+    for place, byte in zip(places, IPv4Address(address).packed + bytes([suffix] * 8), strict=False):
+        packed[place] = byte
+    return str(IPv6Address(bytes(packed)))
 
 
 def embeddings(address: str) -> list[str]:
@@ -75,6 +96,46 @@ def test_public_refuses_ipv6_addresses_that_are_not_routed(address: str) -> None
 
 def test_public_allows_a_public_address_behind_nat64() -> None:
     assert refusal("64:ff9b::808:808", "public") is None
+
+
+@pytest.mark.parametrize("block", REGISTERED)
+def test_public_refuses_every_block_of_the_registries(block: str) -> None:
+    network = ip_network(block)
+    for address in (str(network[0]), str(network[-1])):
+        for notation in [address, *(embeddings(address) if network.version == 4 else [])]:
+            assert refusal(notation, "public") is not None, notation
+
+
+@pytest.mark.parametrize(
+    "address", ["100.128.0.0", "172.32.0.0", "192.0.1.0", "198.20.0.0", "223.255.255.255", "2001:200::", "3fff:1000::"]
+)
+def test_public_allows_the_neighbours_of_those_blocks(address: str) -> None:
+    assert refusal(address, "public") is None
+
+
+def test_the_reason_names_the_address_behind_a_prefix_of_64_bits() -> None:
+    assert refusal("64:ff9b:1:0:a:0:100:0", "public") == (
+        "10.0.0.1 is outside the destination's egress policy (public) (embedded in 64:ff9b:1:0:a:0:100:0)"
+    )
+
+
+@given(st.sampled_from([48, 56, 64, 96]), st.integers(0, 0xFFFF), st.integers(0, 255))
+def test_no_local_prefix_or_suffix_hides_a_refused_address(length: int, subnet: int, suffix: int) -> None:
+    prefix = str(ip_network(f"64:ff9b:1:{subnet:x}::/{length}", strict=False))
+    assert refusal(translated(prefix, "10.0.0.1", suffix), "public") is not None
+    assert refusal(translated(prefix, "10.0.0.1", suffix), ("1.0.0.0/8", "8.0.0.0/8")) is not None
+    assert refusal(translated(prefix, "169.254.169.254", suffix), "any") is not None
+
+
+@pytest.mark.parametrize("prefix", LOCAL_PREFIXES)
+def test_public_allows_a_public_address_behind_a_local_prefix(prefix: str) -> None:
+    assert refusal(translated(prefix, "8.8.4.4"), "public") is None
+
+
+@pytest.mark.parametrize("length", [32, 40, 48, 56, 64, 96])
+@pytest.mark.parametrize("prefix", ["64:ff9b::", "fd00:64::"])
+def test_public_refuses_a_private_address_behind_other_prefixes_that_are_not_global(prefix: str, length: int) -> None:
+    assert refusal(translated(f"{prefix}/{length}", "10.0.0.1", suffix=8), "public") is not None
 
 
 def test_a_list_of_networks_allows_its_members_only() -> None:
