@@ -19,6 +19,9 @@ from relay.errors import ConfigError
 
 # How long clients may take to finish reading their responses when the replica stops.
 _SHUTDOWN_S = 1
+# A load balancer answers 502 if the server closes a connection that it is about to reuse, so it must be the one that
+# closes. Google Cloud's wait for 600 s, which cannot be changed.
+_IDLE_S = 620
 
 
 @contextlib.asynccontextmanager
@@ -35,7 +38,10 @@ async def serve(routes: Sequence[BaseRoute], *, host: str, port: int) -> AsyncIt
 async def serve_portal(
     application: ASGIApp, *, host: str, port: int, connections: int, request_s: float
 ) -> AsyncIterator[int]:
-    """Like `serve`, but it keeps at most `connections`, and closes one whose request takes `request_s`."""
+    """Like `serve`, but it keeps at most `connections`, and closes one whose request takes `request_s`.
+
+    At the limit, a new connection replaces the one that has been idle for longest. If none is idle, it is closed.
+    """
 
     class Protocol(_BoundedProtocol):
         most, limit_s = connections, request_s
@@ -56,6 +62,7 @@ async def _serve(application: ASGIApp, listening: socket.socket, protocol: type[
         server_header=False,
         # Clients can forge X-Forwarded-For; the login limits need the address of the connection.
         proxy_headers=False,
+        timeout_keep_alive=_IDLE_S,
         timeout_graceful_shutdown=_SHUTDOWN_S,
     )
     server = _Server(config)
@@ -88,21 +95,47 @@ class _BoundedProtocol(H11Protocol):
     most: int
     limit_s: float
     _deadline: asyncio.TimerHandle
+    idle_since: float | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._deadline = self.loop.call_later(self.limit_s, transport.abort)
         if len(self.connections) > self.most:
-            transport.abort()
+            self._close_one()
+
+    def data_received(self, data: bytes) -> None:
+        if self.idle_since is not None:
+            self.idle_since = None
+            self._abort_in(self.limit_s)
+        super().data_received(data)
 
     def on_response_complete(self) -> None:
-        self._deadline.cancel()
-        self._deadline = self.loop.call_later(self.limit_s, self.transport.abort)
         super().on_response_complete()
+        # uvicorn has no such timer if the connection is closing, or if the next request has already arrived.
+        is_idle = self.timeout_keep_alive_task is not None
+        self.idle_since = self.loop.time() if is_idle else None
+        # When it closes an idle connection, uvicorn waits for ever for a client that does not read the response.
+        self._abort_in(self.limit_s + (_IDLE_S if is_idle else 0))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
         super().connection_lost(exc)
+
+    def _abort_in(self, seconds: float) -> None:
+        self._deadline.cancel()
+        self._deadline = self.loop.call_later(seconds, self.transport.abort)
+
+    def _close_one(self) -> None:
+        """Closes the connection that has been idle for longest, or else this one."""
+        idle = {
+            each: each.idle_since
+            for each in self.connections
+            if isinstance(each, _BoundedProtocol) and each.idle_since is not None
+        }
+        closed = min(idle, key=idle.__getitem__, default=self)
+        closed.transport.abort()
+        # Further connections can arrive before its connection_lost is called.
+        self.connections.discard(closed)
 
 
 class _Server(uvicorn.Server):

@@ -1,0 +1,102 @@
+"""A load balancer reuses idle connections. It answers 502 if the server closes one at that moment."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterator
+
+import pytest
+from starlette.applications import Starlette
+from starlette.responses import PlainTextResponse
+from starlette.routing import Route
+
+from relay.web.server import serve, serve_portal
+
+Server = contextlib.AbstractAsyncContextManager[int]
+ROUTES = [Route("/", lambda _: PlainTextResponse("ok"))]
+REQUEST = b"GET / HTTP/1.1\r\nHost: relay\r\n\r\n"
+# Google Cloud's load balancers keep an idle connection for this long.
+BALANCER_S = 600
+REQUEST_S = 35
+
+
+class Loop(asyncio.SelectorEventLoop):
+    """An event loop whose clock a test can put forward."""
+
+    ahead_s = 0.0
+
+    def time(self) -> float:
+        return super().time() + self.ahead_s
+
+    async def skip(self, seconds: float) -> None:
+        """Returns when the timers of the next `seconds` have run."""
+        passed = asyncio.Event()
+        self.call_later(seconds, passed.set)
+        self.ahead_s += seconds
+        await passed.wait()
+
+
+class Client:
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.reader, self.writer = reader, writer
+
+    async def is_answered(self, request: bytes = REQUEST) -> bool:
+        self.writer.write(request)
+        try:
+            return (await self.reader.readuntil(b"\r\n\r\nok")).startswith(b"HTTP/1.1 200")
+        except (asyncio.IncompleteReadError, ConnectionError):
+            return False
+
+
+@contextlib.asynccontextmanager
+async def used(port: int) -> AsyncIterator[Client]:
+    """Yields a connection that has had a response."""
+    client = Client(*await asyncio.open_connection("127.0.0.1", port))
+    with contextlib.closing(client.writer):
+        assert await client.is_answered()
+        yield client
+
+
+def web() -> Server:
+    return serve(ROUTES, host="127.0.0.1", port=0)
+
+
+def portal() -> Server:
+    return serve_portal(Starlette(routes=ROUTES), host="127.0.0.1", port=0, connections=2, request_s=REQUEST_S)
+
+
+@pytest.fixture
+def loop() -> Iterator[Loop]:
+    with contextlib.closing(Loop()) as own:
+        yield own
+
+
+@pytest.mark.parametrize("server", [web, portal])
+@pytest.mark.parametrize(("idle_s", "is_open"), [(BALANCER_S, True), (2 * BALANCER_S, False)])
+def test_an_idle_connection_outlasts_the_load_balancers_and_then_ends(
+    loop: Loop, server: Callable[[], Server], idle_s: int, *, is_open: bool
+) -> None:
+    async def reuse() -> bool:
+        async with server() as port, used(port) as client:
+            await loop.skip(idle_s)
+            return await client.is_answered()
+
+    assert loop.run_until_complete(reuse()) == is_open
+
+
+def test_a_later_request_to_the_portal_has_the_time_limit_of_the_first(loop: Loop) -> None:
+    async def finish_late() -> bool:
+        async with portal() as port, used(port) as client:
+            client.writer.write(REQUEST[:5])
+            # When another connection has its response, the server has read these bytes.
+            async with used(port):
+                await loop.skip(REQUEST_S)
+            return await client.is_answered(REQUEST[5:])
+
+    assert not loop.run_until_complete(finish_late())
+
+
+async def test_a_full_portal_closes_its_longest_idle_connection_for_a_new_one() -> None:
+    async with portal() as port, used(port) as first, used(port) as second:
+        assert await first.is_answered()
+        async with used(port):
+            assert (await first.is_answered(), await second.is_answered()) == (True, False)
