@@ -269,11 +269,11 @@ autoscaling:
   # -- How fast it scales, as in `autoscaling/v2`.
   behavior: {}
   keda:
-    # -- Whether KEDA 2 scales by how long jobs wait, as well as by CPU (docs/deploy/chart-examples.md).
+    # -- Whether KEDA, 2.9 or later, scales by how long jobs wait, as well as by CPU (docs/deploy/chart-examples.md).
     enabled: false
     # -- Another pod for each so many seconds that the oldest due job waits.
     waitPerPodSeconds: 10
-    # -- Seconds between two queries.
+    # -- Seconds between two queries. In between, the autoscaler gets the last result.
     pollingInterval: 15
     # -- Secret with the connection string for KEDA. Empty: that of the replicas.
     existingSecret: ""

@@ -39,6 +39,8 @@ spec:
   {{- end }}
   triggers:
     - type: postgresql
+      {{- /* Otherwise KEDA queries whenever Kubernetes asks it, and pollingInterval has no effect above 0 pods. */}}
+      useCachedMetrics: true
       metadata:
         query: SELECT outbox.longest_wait_s()
         targetQueryValue: {{ .keda.waitPerPodSeconds | quote }}

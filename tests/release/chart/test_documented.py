@@ -80,3 +80,21 @@ def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
     rendered = engine.render(values | {"httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]}})
     assert one(rendered, "Ingress")["spec"]["rules"][0]["http"]["paths"][0]["path"] == "/relay"
     assert one(rendered, "HTTPRoute")["spec"]["rules"][0]["matches"][0]["path"]["value"] == "/relay"
+
+
+def test_kedas_polling_interval_applies_although_pods_always_run(engine: Engine) -> None:
+    values = yaml.safe_load(snippet(VALUES, "values keda"))
+    values["autoscaling"]["keda"]["pollingInterval"] = 60
+    spec = one(engine.render(values), "ScaledObject")["spec"]
+    assert spec["pollingInterval"] == 60
+    # KEDA refuses the cache for a trigger of the type cpu.
+    assert [each.get("useCachedMetrics") for each in spec["triggers"]] == [True, None]
+
+
+def test_gkes_health_check_asks_the_routes_service_what_the_readiness_probe_asks(engine: Engine) -> None:
+    rendered = engine.render(yaml.safe_load(snippet(VALUES, "values gke")))
+    policy = one(rendered, "HealthCheckPolicy")["spec"]
+    [backend] = one(rendered, "HTTPRoute")["spec"]["rules"][0]["backendRefs"]
+    [replica] = one(rendered, "Deployment")["spec"]["template"]["spec"]["containers"]
+    assert policy["targetRef"] == {"group": "", "kind": "Service", "name": backend["name"]}
+    assert policy["default"]["config"]["httpHealthCheck"]["requestPath"] == replica["readinessProbe"]["httpGet"]["path"]
