@@ -9,9 +9,13 @@ from tests.integration.portal.site import site
 from tests.integration.tenants.conftest import URL, added
 from tests.release.browser.portal.conftest import BRAND, enter, tab
 from tests.release.browser.test_proxied import nginx
+from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 
+IFRAME = snippet("docs/produce/portal.md", "iframe")
+# A browser refuses a page with this header in a window that has inherited a sandbox.
+ISOLATED = {"Cross-Origin-Opener-Policy": "same-origin"}
 # With this directive, Chromium stands in for a browser that knows no partitioned cookies.
 UNPARTITIONED = r"proxy_hide_header Set-Cookie; add_header Set-Cookie $plain_cookie;"
 PLAIN_COOKIE = r'map $upstream_http_set_cookie $plain_cookie { "~^(.*); Partitioned$" $1; }'
@@ -26,11 +30,11 @@ async def application(scope, folder, *, target="", directives=""):
 
     async def answer(arrival):
         if arrival.path not in {"/frame", "/redirect"}:
-            return web.Response(text="<title>Shop</title><h1>Settings</h1>", content_type="text/html")
+            return web.Response(text="<title>Shop</title><h1>Settings</h1>", content_type="text/html", headers=ISOLATED)
         link = (await portal.portal.sessions.link("acme")).url
         if arrival.path == "/redirect":
             return web.Response(status=303, headers={"Location": link})
-        return web.Response(text=f'<iframe src="{link}" width="1000" height="700"></iframe>', content_type="text/html")
+        return web.Response(text=IFRAME.replace("LINK", link), content_type="text/html")
 
     port = free_port()
     location = f"proxy_pass http://127.0.0.1:{port}{target}; {directives}"
@@ -77,6 +81,8 @@ async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromi
             await activate(page.frame_locator("iframe").get_by_role("link", name="Open your webhooks"))
         async with await opened.value as window:
             await add_endpoint(window)
+            await window.goto(f"{origin}/back")
+            await expect(window.get_by_role("heading", name="Settings")).to_be_visible()
 
 
 async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_back(chromium, acme, connection, tmp_path):
