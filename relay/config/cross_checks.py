@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from relay.config.destinations import Defaults, DestinationSettings, Retry
 from relay.config.dsn import holds_secret
-from relay.config.endpoints import EndpointsSection
+from relay.config.endpoints import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import REFERENCE, Secret, text_of
 from relay.config.sections import ReplicaSection
@@ -70,12 +70,21 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
     if not section.topics:
         yield KeyProblem(("endpoints", "topics"), "no topic: list those that customers may receive")
     yield from _retry(section.retry, ("endpoints", "retry"))
+    for index, signature in enumerate(section.signatures):
+        if signature.header is None and not _only_adds_headers(signature):
+            text = "is required, unless the entry has only id_header or topic_header"
+            yield KeyProblem(("endpoints", "signatures", index, "header"), text)
     yield from _repeated(
         (name, ("endpoints", "signatures", index, key))
         for index, signature in enumerate(section.signatures)
         for key in ("header", "timestamp_header", "id_header", "topic_header")
         if (name := getattr(signature, key)) is not None
     )
+
+
+def _only_adds_headers(signature: EndpointSignature) -> bool:
+    written = set(signature.model_dump(exclude_unset=True, exclude_none=True))
+    return bool(written) and written <= {"id_header", "topic_header"}
 
 
 def _portal(settings: "Settings") -> Iterator[KeyProblem]:

@@ -50,7 +50,7 @@ def checked_headers(headers: Mapping[str, str], policy: EndpointPolicy) -> tuple
     taken = {
         name.lower()
         for each, _ in policy.signatures
-        for name in (each.header, each.timestamp_header or "", *dict(each.default_headers))
+        for name in (each.header or "", each.timestamp_header or "", *dict(each.default_headers))
     }
     for name, value in headers.items():
         if fault := header_fault(name, value):

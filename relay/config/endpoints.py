@@ -17,6 +17,7 @@ from relay.config.value_types import (
     Prefix,
     Seconds,
     Token,
+    TopicHeaderName,
     matching,
 )
 from relay.model.destination import Revealed
@@ -52,8 +53,8 @@ class TopicEntry(Section):
 class EndpointSignature(Section):
     """Further HMACs, for customers who verify another sender's signatures (docs/produce/moving-endpoints.md)."""
 
-    header: HeaderName
-    """Header with the signature."""
+    header: HeaderName | None = None
+    """Header with the signature. An entry without it signs nothing, and has only `id_header` or `topic_header`."""
     key: Literal["text", "decoded"] = "text"
     """The key of the HMAC: the endpoint's secret as it is written, or the bytes in base64 after its `whsec_`."""
     algorithm: Literal["sha256", "sha512", "sha1"] = "sha256"
@@ -71,8 +72,8 @@ class EndpointSignature(Section):
     """Header with the timestamp, if receivers read it from one."""
     id_header: HeaderName | None = None
     """Header with the idempotency key, if receivers read it from one."""
-    topic_header: HeaderName | None = None
-    """Header with the topic, if receivers read it from one."""
+    topic_header: TopicHeaderName | None = None
+    """Header with the topic, if receivers read it from one. It may be `webhook-topic`."""
 
 
 class EndpointTls(Section):

@@ -83,9 +83,10 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
 def _scheme(each: EndpointSignature) -> SignatureScheme:
     added = ((each.id_header, "{id}"), (each.topic_header, "{topic}"))
     template = model.Signature(
+        header=each.header,
         secret=b"",
         default_headers=tuple((name, field) for name, field in added if name is not None),
-        **each.model_dump(exclude={"key", "id_header", "topic_header"}, exclude_none=True),
+        **each.model_dump(exclude={"header", "key", "id_header", "topic_header"}, exclude_none=True),
     )
     return SignatureScheme(template, decoded=each.key == "decoded")
 

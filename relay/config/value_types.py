@@ -13,7 +13,7 @@ from relay.config.yaml_scalars import spelled_number
 from relay.model.filter import Filter
 from relay.rules.durations import duration_s
 from relay.rules.filter_syntax import parse_filter
-from relay.rules.request import header_fault
+from relay.rules.request import header_fault, topic_header_fault
 from relay.rules.signing import template_fault
 
 YEAR_S = 31_536_000
@@ -68,6 +68,12 @@ def _text_or_secret(value: object) -> str | Secret:
 
 def _header_name(name: str) -> str:
     if fault := header_fault(name, ""):
+        raise ValueError(fault)
+    return name
+
+
+def _topic_header_name(name: str) -> str:
+    if fault := topic_header_fault(name):
         raise ValueError(fault)
     return name
 
@@ -178,6 +184,7 @@ Url = Annotated[str | Secret, PlainValidator(_url), _Trimmed, WithJsonSchema({"t
 TextOrSecret = Annotated[str | Secret, PlainValidator(_text_or_secret), WithJsonSchema({"type": f"text, {REFERENCE}"})]
 Network = Annotated[str, AfterValidator(_network)]
 HeaderName = Annotated[str, AfterValidator(_header_name)]
+TopicHeaderName = Annotated[str, AfterValidator(_topic_header_name)]
 Content = Annotated[str, AfterValidator(_content)]
 Prefix = Annotated[str, AfterValidator(_prefix)]
 Egress = Annotated[

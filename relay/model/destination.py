@@ -62,9 +62,10 @@ class Signature:
     before the HMAC and may have the last two. The timestamp also gets a header of its own if `timestamp_header` is set.
     `default_headers` are sent unless the destination or the row has them; a value may be `{topic}` or `{id}`.
     The HMACs of `further_secrets` follow that of `secret`, each after `separator`.
+    Without `header`, only the `default_headers` are sent.
     """
 
-    header: str
+    header: str | None
     secret: bytes = field(repr=False)
     algorithm: Literal["sha256", "sha512", "sha1"] = "sha256"
     encoding: Literal["hex", "base64"] = "hex"

@@ -124,6 +124,15 @@ def header_fault(name: str, value: str) -> str | None:
     return None
 
 
+def topic_header_fault(name: str) -> str | None:
+    """Like `header_fault`, for the header in which endpoints get the topic.
+
+    It may be `webhook-topic`, which Outpost sends beside the headers of Standard Webhooks. That name stays reserved for
+    jobs and tenants, so neither can replace the topic.
+    """
+    return None if name.lower() == "webhook-topic" else header_fault(name, "")
+
+
 def valid_traceparent(text: str) -> bool:
     """Whether `text` is a traceparent by W3C Trace Context, section 3.2, of version 00 or later."""
     found = _TRACEPARENT.fullmatch(text)

@@ -70,6 +70,8 @@ def signature(keys: Sequence[bytes | PrivateKey], id_: str, timestamp_s: int, bo
 
 def hmac_headers(each: Signature, id_: str, timestamp_s: int, body: bytes) -> Iterator[tuple[str, str]]:
     """Yield the header with an HMAC, and the one with its timestamp if it has one."""
+    if each.header is None:
+        return
     if each.timestamp_header is not None:
         yield each.timestamp_header, str(timestamp_s)
     # The body separates the parts, so that nothing in it is taken for a field.

@@ -8,6 +8,7 @@ import hmac
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 import yaml
@@ -23,9 +24,9 @@ from tests.support.endpoints import KEY, SECTION, enable
 from tests.support.pages import snippet
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
+from tests.system.docs.exports import PAGE, export, report, run
 from tests.system.docs.wire import JOB
 
-PAGE = "docs/produce/moving-endpoints.md"
 NEW_SECRET = "whsec_" + "TkVX" * 8
 
 Verifier = Callable[[Mapping[str, str], bytes, str], bool]
@@ -106,28 +107,38 @@ def test_outposts_receivers_get_the_id_and_the_topic(tmp_path: Path) -> None:
     assert (sent["x-outpost-event-id"], sent["x-outpost-topic"]) == (JOB.idempotency_key, JOB.topic)
 
 
-async def test_an_imported_endpoint_gets_its_headers_and_both_signatures(
+def test_outposts_standard_mode_gets_the_topic_and_no_further_signature(tmp_path: Path) -> None:
+    sent = signed(tmp_path, "outpost standard", SigningSecret(NEW_SECRET))
+    assert sent["webhook-topic"] == JOB.topic
+    assert [name for name in sent if "signature" in name] == ["webhook-signature"]
+
+
+@pytest.mark.parametrize("sender", ["convoy", "convoy advanced"])
+def test_convoys_receivers_get_the_idempotency_key(tmp_path: Path, sender: str) -> None:
+    assert signed(tmp_path, sender, SigningSecret(NEW_SECRET))["x-convoy-idempotency-key"] == JOB.idempotency_key
+
+
+async def test_an_imported_endpoint_gets_its_headers_its_password_and_both_signatures(
     sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver
 ) -> None:
     verify, secret = SENDERS["convoy advanced"]
     installation = Installation(sandbox, tmp_path, new_database)
     await enable(installation, section("convoy advanced"))
+    password = "p@ss/wörd%" * 8
+    url = receiver.url().replace("//", f"//ada:{quote(password, safe='')}@")
+    key = {"type": "api_key", "api_key": {"header_name": "X-Key", "header_value": "theirs"}}
     async with await Connection.connect(new_database, autocommit=True) as connection:
-        await connection.execute(
-            "CREATE TABLE exported (id text, tenant text, url text, topics text[], headers jsonb, secret text)"
-        )
-        await connection.execute(
-            """INSERT INTO exported VALUES ('old-1', 'acme', %s, '{order.*}', '{"X-Key": "theirs"}', %s)""",
-            [receiver.url(), secret],
-        )
-        first, again = [await (await connection.execute(snippet(PAGE, "import").encode())).fetchall() for _ in range(2)]
-        await connection.execute("INSERT INTO outbox.job (tenant, topic, payload) VALUES ('acme', 'order.paid', '{}')")
-    try:
-        await installation.start()
-        [arrival] = await receiver.wait_for(1)
-    finally:
-        await installation.close()
+        await export(connection, "convoy", [{"url": url, "authentication": key, "secrets": [{"value": secret}]}])
+        await run(connection, "import")
+        await connection.execute("INSERT INTO outbox.job (tenant, topic, payload) VALUES ('t00', 'order.paid', '{}')")
+        try:
+            await installation.start()
+            [arrival] = await receiver.wait_for(1)
+        finally:
+            await installation.close()
+        assert await report(connection) == [("active", "")]
     sent = {name.lower(): value for name, value in arrival.headers.items()}
-    assert (first, sent["x-key"]) == (again, "theirs")
+    assert sent["x-key"] == "theirs"
+    assert sent["authorization"] == "Basic " + base64.b64encode(f"ada:{password}".encode()).decode()
     assert verify(sent, arrival.body, secret)
     Webhook("whsec_" + base64.b64encode(secret.encode()).decode()).verify(arrival.body, sent)

@@ -1,0 +1,74 @@
+"""What the APIs of Svix, Outpost and Convoy return for an endpoint, and the steps of the page that imports it."""
+
+from collections.abc import Mapping, Sequence
+
+from psycopg.types.json import Jsonb
+
+from tests.conftest import Connection
+from tests.support.pages import snippet
+
+PAGE = "docs/produce/moving-endpoints.md"
+URL = "https://acme.example/hooks"
+SECRET = "whsec_" + "T0xE" * 8
+TIME = "2025-01-01T00:00:00Z"
+
+Answer = Mapping[str, object]
+
+
+def convoy_filter(event_type: str = "order.paid", **fields: object) -> Answer:
+    return {"event_type": event_type, "enabled_at": TIME, "headers": {}, "body": {}, "query": None, "path": {}} | fields
+
+
+def subscribed(*filters: Answer, **fields: object) -> Answer:
+    """Returns the part of Convoy's answer with one subscription."""
+    subscription = {"function": None, "source_metadata": None, "filters": filters or [convoy_filter()]}
+    return {"subscriptions": [subscription | fields]}
+
+
+# An endpoint for order.paid that uses no other feature.
+PLAIN: dict[str, Answer] = {
+    "svix": {
+        "url": URL,
+        "disabled": False,
+        "eventTypes": ["order.paid"],
+        "channels": None,
+        "throttleRate": None,
+        "secret": {"key": SECRET},
+        "headers": {"headers": {}, "sensitive": []},
+    },
+    "outpost": {
+        "type": "webhook",
+        "topics": ["order.paid"],
+        "config": {"url": URL},
+        "credentials": {"secret": SECRET},
+        "disabled_at": None,
+    },
+    "convoy": {
+        "url": URL,
+        "status": "active",
+        "secrets": [{"value": SECRET, "expires_at": None}],
+        "authentication": None,
+        "rate_limit": 0,
+        "content_type": "application/json",
+        **subscribed(),
+    },
+}
+
+
+async def run(connection: Connection, block: str) -> None:
+    await connection.execute(snippet(PAGE, block).encode())
+
+
+async def export(connection: Connection, sender: str, changes: Sequence[Answer]) -> None:
+    """Fills `exported` with a plain endpoint for each change. Their tenants are t00, t01 and so on."""
+    await connection.execute("DROP TABLE IF EXISTS answers, exported")
+    await run(connection, "tables")
+    for number, change in enumerate(changes):
+        answer = {"uid" if sender == "convoy" else "id": f"old-{number}", **PLAIN[sender], **change}
+        await connection.execute("INSERT INTO answers VALUES (%s, %s)", [f"t{number:02}", Jsonb(answer)])
+    await run(connection, f"from {sender}")
+
+
+async def report(connection: Connection) -> list[tuple[str, str]]:
+    """Returns the result of each endpoint, and what was not carried over."""
+    return [(row[-2], row[-1]) for row in await (await connection.execute(snippet(PAGE, "report").encode())).fetchall()]
