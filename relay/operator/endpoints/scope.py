@@ -8,6 +8,7 @@ from functools import cached_property
 
 from relay.config.keyring import Keyring
 from relay.database.connection.pool import Database, Transaction
+from relay.database.connection.yielding import yielding_transaction
 from relay.database.row import Row
 from relay.database.store.refusals import translated
 from relay.database.store.rows import as_jsonb
@@ -70,9 +71,12 @@ class Scope:
 
     @contextlib.asynccontextmanager
     async def transaction(self) -> AsyncIterator[Transaction]:
-        """Opens a transaction that raises InvalidFieldError for what the SQL functions refuse."""
+        """Opens a transaction that raises InvalidFieldError for what the SQL functions refuse.
+
+        Its first statement must lock the tenant's rows, so that waiting for them delays no other tenant.
+        """
         with translated():
-            async with self.database.transaction() as transaction:
+            async with yielding_transaction(self.database) as transaction:
                 yield transaction
 
     async def lock(self, transaction: Transaction, name: str) -> Row:
