@@ -106,8 +106,9 @@ BEGIN
     topics := coalesce(topics, '{*}');
     PERFORM outbox.check_endpoint(coalesce(url, ''), topics, description, headers, filter, on_dead);
 
-    -- Additions for one tenant take turns. Producers do not take this lock.
-    PERFORM pg_advisory_xact_lock(hashtextextended(tenant, 7236828795));
+    -- Additions for one tenant take turns: an INSERT of the same key waits for this transaction, though the row is deleted.
+    INSERT INTO outbox.mutex (kind, name) VALUES ('tenant', tenant);
+    DELETE FROM outbox.mutex m WHERE m.kind = 'tenant' AND m.name = tenant;
     SELECT min(e.name) FILTER (WHERE e.idempotency_key = idempotency_key), coalesce(array_agg(e.slot), '{}')
       INTO earlier, slots
       FROM outbox.endpoint e

@@ -120,6 +120,19 @@ CREATE INDEX tenant_allowance_end ON outbox.tenant_allowance (ends_at);
 
 COMMENT ON TABLE outbox.tenant_allowance IS 'How many tests and resends a tenant has started in the current period.';
 
+-- An erasure cannot see the jobs of open transactions, and cannot delete running ones. So it leaves this row, which hides
+-- them from a later tenant of the same name. A replica erases them when those transactions have ended.
+CREATE TABLE outbox.erasure (
+    tenant    text        NOT NULL,
+    erased_at timestamptz NOT NULL, -- every transaction that could see the tenant's endpoints began before this time
+    awaited   text[],               -- the transactions that were open then; NULL when no job is left to erase
+    CONSTRAINT erasure_pkey PRIMARY KEY (tenant)
+);
+
+CREATE INDEX erasure_unfinished ON outbox.erasure (tenant) WHERE awaited IS NOT NULL;
+
+COMMENT ON TABLE outbox.erasure IS 'When a tenant was last erased. Its earlier jobs belong to no later tenant.';
+
 
 -- What routing and replicas ask
 
@@ -144,6 +157,24 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox.endpoints_of IS 'The endpoints of a tenant that subscribe to a topic of the catalogue.';
+
+-- For a job that is routed after its INSERT. If its tenant was erased in between, the endpoints are another customer's.
+CREATE FUNCTION outbox.endpoints_since(tenant text, topic text, created_at timestamptz) RETURNS text[]
+    LANGUAGE plpgsql
+    STABLE
+    STRICT
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+DECLARE
+    names text[] := outbox.endpoints_of(tenant, topic);
+BEGIN
+    IF created_at <= (SELECT x.erased_at FROM outbox.erasure x WHERE x.tenant = endpoints_since.tenant) THEN
+        RETURN names[1:0]; -- empty, or NULL for a topic outside the catalogue
+    END IF;
+    RETURN names;
+END
+$$;
 
 -- Claims call this function for each job of an endpoint. It returns 0 if the job must never be sent there, and NULL if
 -- the endpoint is deleted or not active.

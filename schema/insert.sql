@@ -301,6 +301,29 @@ CREATE TRIGGER job_route BEFORE INSERT ON outbox.job
     WHEN (pg_catalog.set_config('outbox.inserter', current_user, true) IS NOT NULL)
     EXECUTE FUNCTION outbox.route();
 
+-- Tools that load data set session_replication_role to `replica`, in which job_route does not fire. This trigger gives
+-- their new jobs the same six steps. Every other row stays as it is, if it keeps the rules of job.sql: logical
+-- replication brings the rows of an earlier time together with their copies. A replica routes those without a
+-- destination later (route_skipped.sql).
+--
+-- ALTER TABLE … ENABLE TRIGGER can make both triggers fire for one row. The first condition covers a usual session. The
+-- last one lets a row pass that job_route has just given to an endpoint, which the function would refuse.
+CREATE TRIGGER job_route_loaded BEFORE INSERT ON outbox.job
+    FOR EACH ROW
+    WHEN (CASE WHEN pg_catalog.current_setting('session_replication_role') <> 'replica' THEN false
+               WHEN NEW.created_at = pg_catalog.now() AND NEW.status = 'pending' AND NEW.claims = 0
+                    AND (pg_catalog.pg_trigger_depth() > 0 OR pg_catalog.starts_with(NEW.destination, 'ep.') IS NOT TRUE)
+               THEN pg_catalog.set_config('outbox.inserter', current_user, true) IS NOT NULL
+               ELSE NOT outbox.check_job(
+                   NEW.status, NEW.holds_lane, NEW.attempts, NEW.claims, NEW.run_at, NEW.locked_until, NEW.finished_at,
+                   NEW.locked_by, NEW.priority, NEW.max_attempts, NEW.created_at, NEW.scheduled_at,
+                   coalesce(NEW.destination, CASE NEW.status WHEN 'pending' THEN '' END), NEW.entity_key,
+                   num_nonnulls(NEW.payload, NEW.body))
+          END)
+    EXECUTE FUNCTION outbox.route();
+
+ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route_loaded;
+
 
 -- Subscribers
 
@@ -443,7 +466,7 @@ AS $$
     WITH wanted AS MATERIALIZED (
         SELECT w.id, outbox.subscribers(w.topic) || e.names AS names, e.names IS NOT NULL AS in_catalogue
           FROM outbox.job w
-         CROSS JOIN LATERAL outbox.endpoints_of(w.tenant, w.topic) AS e (names)
+         CROSS JOIN LATERAL outbox.endpoints_since(w.tenant, w.topic, w.created_at) AS e (names)
          WHERE w.id = ANY (route_unrouted.ids) AND w.status = 'unrouted'
          ORDER BY w.id
     ),

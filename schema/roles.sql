@@ -51,7 +51,7 @@ GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
 
 GRANT SELECT,         UPDATE, DELETE ON outbox.job             TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.destination     TO outbox_relay;
-GRANT SELECT,                 DELETE ON outbox.routing_failure TO outbox_relay;
+GRANT SELECT, INSERT,         DELETE ON outbox.routing_failure TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.expiry          TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt         TO outbox_relay;
 GRANT SELECT, INSERT                 ON outbox.operation       TO outbox_relay;
@@ -62,6 +62,7 @@ GRANT SELECT, INSERT, UPDATE         ON outbox.replay          TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.replay_job      TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.backfill        TO outbox_relay;
 GRANT SELECT, INSERT,         DELETE ON outbox.backfill_job    TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE         ON outbox.mutex           TO outbox_relay;
 GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
@@ -71,7 +72,7 @@ GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_re
 GRANT EXECUTE ON FUNCTION
     outbox.subscribers, outbox.route_unrouted,
     outbox.reserve_ids, outbox.copy_jobs, outbox.undo_backfill, outbox.copy_missing_jobs, outbox.move_jobs,
-    outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids
+    outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids, outbox.try_lock
    TO outbox_relay;
 
 -- It adds and deletes endpoints only through the functions that applications use.
@@ -81,10 +82,11 @@ GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.endpoint_chore   TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.tenant_allowance TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.portal_session   TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE         ON outbox.erasure          TO outbox_relay;
 
 GRANT EXECUTE ON FUNCTION
     outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint,
-    outbox.endpoints_of, outbox.endpoint_version, outbox.first_run_at, outbox.after_endpoints
+    outbox.endpoints_of, outbox.endpoints_since, outbox.endpoint_version, outbox.first_run_at, outbox.after_endpoints
    TO outbox_relay;
 
 

@@ -73,6 +73,10 @@ class EndpointKeeper:
             return time.monotonic() - began_s
         if began_s >= self._restart_s:
             self._read_up_to, self._restart_s = 0, began_s + min(_RESTART_S, self._policy.discard_after_s)
+        return self.idle_s()
+
+    def idle_s(self) -> float:
+        """Returns the pause of a loop that has found no work."""
         return _IDLE_FACTOR * self._retention().sweep_s * self._rng.uniform(0.8, 1.2)
 
     async def _discard_old(self) -> bool:

@@ -1,4 +1,4 @@
-"""Routes the jobs whose routing failed during their INSERT. Any replica may do it for all of them."""
+"""Routes the jobs whose INSERT failed to route them or fired no trigger. Any replica may do it for all of them."""
 
 import logging
 import math
@@ -27,11 +27,12 @@ class Router:
 
     async def step(self) -> float:
         """Routes the oldest of these jobs; returns the seconds until the next step."""
-        parameters = {"width": _WIDTH, "actor": self._actor}
-        [[(found, resolved, routed, _woken)]] = await self._database.transact(("route_failed", parameters))
+        [(skipped,)], [(found, resolved, routed, _woken)] = await self._database.transact(
+            ("route_skipped", {"width": _WIDTH}), ("route_failed", {"width": _WIDTH, "actor": self._actor})
+        )
         if routed:
             event(logging.WARNING, "jobs_routed_late", jobs=len(routed), first=routed[0], last=routed[-1])
-        if found:
+        if found or skipped:
             self._found_s = time.monotonic()
-            return 0.0 if resolved else _HELD_POLL_S
+            return 0.0 if resolved or skipped else _HELD_POLL_S
         return _WATCH_POLL_S if time.monotonic() - self._found_s < _WATCH_S else math.inf

@@ -12,6 +12,7 @@ from relay.database.connection.pool import Database, server_name
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import compare
 from relay.database.schema.problems import STANDBY_ADVICE, Problem, catalog_problems, sequence_problems
+from relay.database.schema.unchecked import unchecked_problems
 from relay.database.store import clock
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.errors import ConfigError, DatabaseUnavailableError
@@ -169,10 +170,11 @@ async def _connected(
         yield Finding("privileges", "ok", "this user has every privilege that a replica needs")
         yield _clocks(await clock.offset_s(database))
         async with database.transaction() as transaction:
-            behind = await sequence_problems(transaction)
-        for each in behind:
+            in_rows = await sequence_problems(transaction)
+        in_rows += await unchecked_problems(database)
+        for each in in_rows:
             yield _problem(each)
-        if not found and not behind:
+        if not found and not in_rows:
             yield Finding("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
         registered, names = await registry.registered(), settings.destination_names()
         yield _registry(registered, destinations, names)
@@ -181,8 +183,19 @@ async def _connected(
         unfinished = [_unfinished(each) for each in await all_backfills(database) if not each.ended]
         ignored = await registry.ignored_rules(destinations)
         outdated = [Finding("replicas", "warning", ignored)] if ignored else []
-        for finding in (*unfinished, *outdated, *await _disagreements(database), *await _endpoints(database, settings)):
+        outdated += await _disagreements(database)
+        of_settings = [*await _endpoints(database, settings), *await _two_phase(database, settings)]
+        for finding in (*unfinished, *outdated, *of_settings):
             yield finding
+
+
+async def _two_phase(database: Database, settings: Settings) -> list[Finding]:
+    [[(allowed,)]] = await database.transact(("two_phase", {}))
+    sentence = (
+        "the server allows prepared transactions, but an INSERT of a job sends a NOTIFY while a replica is idle, and "
+        "PREPARE TRANSACTION then fails: if producers use it, set replica.notify to false on all replicas"
+    )
+    return [Finding("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
 
 
 async def _endpoints(database: Database, settings: Settings) -> list[Finding]:

@@ -96,6 +96,7 @@ async def route(
             await transaction.fetch("wake", {"destinations": sorted({name for _, names in rows for name in names})})
         return [(job_id, destinations) for job_id, destinations in rows]
 
+    await _take_skipped(database, dry_run=report.dry_run)
     after: int | None = 0
     while after is not None:
         [found] = await database.transact(("routable", {"after": after, "topic": topic, "width": _WIDTH}))
@@ -113,3 +114,9 @@ async def route(
         after = scanned[-1].id if len(scanned) == _WIDTH and not enough else None
         if after is not None and stop is not None and stop.is_set():
             raise StoppedError("interrupted; the remaining jobs are still unrouted, and the same command continues")
+
+
+async def _take_skipped(database: Database, *, dry_run: bool) -> None:
+    """Makes the jobs unrouted whose INSERT fired no trigger, as a replica would."""
+    while not dry_run and await database.transact(("route_skipped", {"width": _WIDTH})) != [[(0,)]]:
+        pass

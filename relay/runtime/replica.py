@@ -27,6 +27,7 @@ from relay.database.store.marks import unfinished_since
 from relay.http.sender import Sender
 from relay.maintenance.discarding import Discarder
 from relay.maintenance.endpoints import EndpointKeeper
+from relay.maintenance.erasures import Eraser
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.replay import Replayer
 from relay.maintenance.retention import Retainer
@@ -234,6 +235,7 @@ class Replica:
                 "endpoint_heal": self._sweeper.repair_endpoints,
                 "endpoint_chores": keeper.do_chores,
                 "endpoint_lapse": keeper.end_lapsed,
+                "endpoint_erasure": Eraser(database, policy, keeper.idle_s, actor=locked_by).step,
             }
         self._dispatchers = [self._dispatcher, *([self._endpoints.dispatcher] if self._endpoints else [])]
         self.loops = {name: Loop(name, step, rng) for name, step in steps.items()}

@@ -40,7 +40,9 @@ _NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive
 _CLOSES_TO_WRITERS = re.compile(
     r"\b(?:(?:CREATE|REPLACE) TRIGGER [^;]*?|CREATE (?:UNIQUE )?INDEX (?!CONCURRENTLY)\w+ )ON outbox\.(\w+)"
 )
-_CLOSES_TO_ALL = re.compile(r"\b(?:ALTER TABLE|DROP TRIGGER [^;]*?\bON) outbox\.(\w+)\b(?! VALIDATE CONSTRAINT)")
+_CLOSES_TO_ALL = re.compile(
+    r"\b(?:ALTER TABLE|DROP TRIGGER [^;]*?\bON) outbox\.(\w+)\b(?! VALIDATE CONSTRAINT| ENABLE )"
+)
 
 
 def record(migration: Migration) -> sql.Composed:

@@ -6,11 +6,13 @@
 | of a configured destination, delivered or discarded | erased as by `relay job erase`            |
 | of a configured destination, undelivered; unrouted  | kept and counted                          |
 
-A job that is deleted or erased no longer has the tenant, so an erasure that was interrupted can start again.
+A job that is deleted or erased no longer has the tenant, so an erasure that was interrupted can start again. An
+open transaction may commit further jobs, so the last step leaves a row in outbox.erasure, and a replica erases them.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 
 from relay.database.row import Row
@@ -55,16 +57,38 @@ class ErasedTenant:
 
 async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool = False) -> ErasedTenant:
     """Deletes the tenant's endpoints, and handles its next WIDTH jobs. With `dry_run` it only counts."""
-    scan = {"tenant": scope.tenant, "after": position(cursor, 0), "width": WIDTH}
+    after = position(cursor, 0)
     if dry_run:
-        [found] = await scope.database.transact(("tenant_endpoints", {**scan, "name": None, "cap": 0}))
+        [found] = await scope.database.transact(("tenant_endpoints", {"tenant": scope.tenant, "name": None, "cap": 0}))
         endpoints = 0 if cursor else len(found)
     else:
         async with scope.transaction() as transaction:
             endpoints = len(await transaction.fetch("tenant_endpoints_delete", scope.parameters))
             await transaction.fetch("portal_revoke", {"tenant": scope.tenant})
-            await scope.record(transaction, "tenant erase", None, endpoints=endpoints, after=scan["after"])
-    [jobs] = await scope.database.transact(("tenant_scan", scan))
+            await scope.record(transaction, "tenant erase", None, endpoints=endpoints, after=after)
+    step = await _erase_jobs(scope, after, dry_run=dry_run)
+    if step.cursor is None and not dry_run:
+        await _note(scope)
+    return ErasedTenant(endpoints).then(step)
+
+
+async def erase_rest(scope: Scope, erased_at: datetime, cursor: str | None) -> ErasedTenant:
+    """One step over the jobs that the erasure of `erased_at` has missed or left. Those of a later tenant stay."""
+    return await _erase_jobs(scope, position(cursor, 0), erased_at=erased_at)
+
+
+async def _note(scope: Scope) -> None:
+    async with scope.database.transaction() as transaction:
+        awaited = [row.id for row in await transaction.fetch("transactions", {})]
+        await transaction.fetch("erasure_note", {"tenant": scope.tenant, "awaited": awaited})
+
+
+async def _erase_jobs(
+    scope: Scope, after: int, *, erased_at: datetime | None = None, dry_run: bool = False
+) -> ErasedTenant:
+    scan = {"tenant": scope.tenant, "after": after, "width": WIDTH, "erased_at": erased_at}
+    [scanned] = await scope.database.transact(("tenant_scan", scan))
+    jobs = [job for job in scanned if not job.spared]
     own = [job for job in jobs if _is_own(job)]
     finished = [job for job in jobs if not _is_own(job) and job.status in _FINISHED]
     deleted, erased = sum(job.status != "running" for job in own), len(finished)
@@ -72,8 +96,8 @@ async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool
         deleted = sum([len(await bisect(batch, partial(_delete, scope))) for batch in _batches(own)])
         erased = sum([len(await bisect(batch, partial(_erase, scope))) for batch in _batches(finished)])
     handled = len(own) + len(finished)
-    following = str(jobs[-1].id) if len(jobs) == WIDTH else None
-    return ErasedTenant(endpoints, deleted, erased, len(jobs) - handled, handled - deleted - erased, following)
+    following = str(scanned[-1].id) if len(scanned) == WIDTH else None
+    return ErasedTenant(0, deleted, erased, len(jobs) - handled, handled - deleted - erased, following)
 
 
 def _is_own(job: Row) -> bool:

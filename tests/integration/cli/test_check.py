@@ -35,7 +35,7 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     assert levels(result) == dict.fromkeys(
         ["configuration", "connections", "database", "schema", "privileges", "clock", "tables", "registry", "listen"],
         "ok",
-    ) | {"served": "warning"}
+    ) | {"served": "warning", "two-phase": "warning"}
     assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in findings(result)["configuration"][1]
     text = await relay("check")
     starts = [[each["level"], f"{each['subject']}:"] for each in result.lines]
@@ -167,7 +167,7 @@ async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connect
     await relay("sync", RELAY_DATABASE_DSN=dsn)
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
     found = levels(result)
-    assert {subject for subject, level in found.items() if level != "ok"} == {"served"}
+    assert {subject for subject, level in found.items() if level != "ok"} == {"served", "two-phase"}
 
 
 async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection: Connection, database: str) -> None:
@@ -218,6 +218,15 @@ async def test_a_sequence_that_would_repeat_an_id_is_a_fault(relay: Relay, conne
     assert (await relay(sentence.partition("run `relay ")[2].rstrip("`"))).code == 0
     assert findings(await relay("check", "--json"))["tables"][0] == "ok"
     assert await rows(connection, insert) > [(5,)]
+
+
+async def test_notify_is_a_warning_where_the_server_allows_prepared_transactions(
+    relay: Relay, configured: Path
+) -> None:
+    level, sentence = findings(await relay("check", "--json"))["two-phase"]
+    assert (level, "set replica.notify to false" in sentence) == ("warning", True)
+    configure(configured, more="replica: {notify: false}\n")
+    assert "two-phase" not in findings(await relay("check", "--json"))
 
 
 async def test_a_disabled_trigger_is_a_fault(relay: Relay, connection: Connection) -> None:

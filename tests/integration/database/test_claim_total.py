@@ -3,10 +3,13 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from psycopg.conninfo import make_conninfo
+
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.model.claim import Claimed
 from tests.integration.database.jobs import BUDGET, Jobs, done, ranges
+from tests.integration.schema.rows import connected
 
 LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
 
@@ -39,9 +42,10 @@ async def test_a_lower_limit_starts_nothing_until_enough_jobs_ended(store: Store
 async def test_nobody_waits_for_a_replica_that_is_claiming(
     store: Store, jobs: Jobs, open_database: Callable[..., Awaitable[Database]]
 ) -> None:
+    await claim(store, 5)  # inserts the row that claims lock
     await jobs.add_many(3)
     async with (await open_database()).transaction() as transaction:
-        assert await transaction.fetch("total_locks", {"names": ["a", "b"]}) == [("a",), ("b",)]
+        assert sorted(await transaction.fetch("total_locks", {"names": ["a", "b"]})) == [("a",), ("b",)]
         claimed = await claim(store, 5)
         assert (claimed.jobs, claimed.left) == ([], {"a": None})
     assert len((await claim(store, 5)).jobs) == 3
@@ -71,3 +75,24 @@ async def test_each_destination_has_its_own_limit(store: Store, jobs: Jobs) -> N
     asked = [*ranges("a", free=9, width=9), *ranges("b", free=9, width=9)]
     claimed = await store.claim_within({"a": 1, "b": 3}, asked, payload_bytes=BUDGET)
     assert sorted(job.destination for job in claimed.jobs) == ["a", "b", "b", "b"]
+
+
+async def test_a_replica_of_an_earlier_release_excludes_a_claim(store, jobs, database):
+    await jobs.add_many(3)
+    async with connected(database) as earlier, earlier.transaction():
+        await earlier.execute(LOCK)
+        assert (await claim(store, 5)).left == {"a": None}
+    assert len((await claim(store, 5)).jobs) == 3
+
+
+async def test_a_producer_cannot_stop_the_claims_of_a_destination(store, jobs, database, open_database):
+    await jobs.add_many(3)
+    await jobs.connection.execute("DROP ROLE IF EXISTS locksmith; CREATE ROLE locksmith LOGIN IN ROLE outbox_producer")
+    async with connected(make_conninfo(database, user="locksmith")) as producer, producer.transaction():
+        await producer.execute(f"{LOCK}, pg_advisory_xact_lock_shared(122550254464889)")
+        assert len((await claim(store, 2)).jobs) == 2
+        async with (await open_database()).transaction() as transaction:
+            assert await transaction.fetch("sample_lock", {}) == [(True,)]
+            assert await transaction.fetch("total_locks", {"names": ["a"]}) == [("a",)]
+            assert (await claim(store, 5)).left == {"a": None}
+    await jobs.connection.execute("DROP ROLE locksmith")

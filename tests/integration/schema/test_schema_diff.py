@@ -46,7 +46,7 @@ CHANGES = [
     ("CREATE TABLE public.p (); ALTER TABLE outbox.job INHERIT public.p", "child outbox.job of public.p is not"),
     ("CREATE TABLE outbox.parts (id int) PARTITION BY LIST (id)", "table parts is not the relay's: partitioned"),
     ("ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_route", "not enabled for every session"),
-    ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route", "not enabled for every session"),
+    ("ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route", "with ENABLE REPLICA"),
     ("ALTER TABLE outbox.attempt SET UNLOGGED", "table attempt is `unlogged`, not `permanent`"),
     ("ALTER SEQUENCE outbox.job_id_seq CACHE 100", "cache 100"),
     ("GRANT UPDATE (status) ON outbox.job TO outbox_producer", "outbox_producer on job.status is `INSERT, UPDATE`"),

@@ -30,11 +30,9 @@ async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
         for kind in waits_s:
             await until(connection, IDLE)
             await until(connection, SILENT_FOR, 0.8)
-            # With the role `replica` a session fires no triggers, so it sends no NOTIFY.
-            await connection.execute(
-                "SELECT set_config('session_replication_role', %s, false)",
-                ("replica" if kind == "unannounced" else "origin",),
-            )
+            # The trigger sends the NOTIFY.
+            switch = "DISABLE" if kind == "unannounced" else "ENABLE"
+            await connection.execute(f"ALTER TABLE outbox.job {switch} TRIGGER job_route")
             # The job can arrive before the INSERT returns, so the arrivals are counted first.
             arrived = len(receiver.arrivals)
             await connection.execute(INSERT, (f'"{kind} {number}"',))

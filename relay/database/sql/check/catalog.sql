@@ -92,7 +92,8 @@ SELECT 'index', r.relname,
  WHERE r.relname NOT IN ('job_tenant', 'job_endpoint_due')
  UNION ALL
 SELECT 'trigger', concat(r.relname, '.', t.tgname),
-       concat(pg_get_triggerdef(t.oid), CASE t.tgenabled WHEN 'O' THEN '' ELSE ', not enabled for every session' END)
+       concat(regexp_replace(pg_get_triggerdef(t.oid), chr(10) || ' *', ' ', 'g'), -- a CASE is printed in lines
+              CASE t.tgenabled WHEN 'O' THEN '' WHEN 'R' THEN ', with ENABLE REPLICA' ELSE ', not enabled for every session' END)
   FROM relation r
   JOIN pg_trigger t ON t.tgrelid = r.oid
  WHERE NOT t.tgisinternal

@@ -16,7 +16,8 @@ WITH relay_table AS (
      WHERE c.relnamespace = to_regnamespace('outbox')
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
                          'backfill', 'backfill_job', 'traffic', 'routing_failure', 'expiry', 'migration', 'endpoint',
-                         'endpoint_setting', 'endpoint_chore', 'topic', 'tenant_allowance', 'portal_session')
+                         'endpoint_setting', 'endpoint_chore', 'topic', 'tenant_allowance', 'portal_session', 'mutex',
+                         'erasure')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -85,8 +86,9 @@ SELECT f.kind, f.on_table, f.name, f.stops
                        ('backfill', 'table'), ('backfill_job', 'table'), ('traffic', 'table'),
                        ('routing_failure', 'table'), ('expiry', 'table'), ('endpoint', 'table'),
                        ('endpoint_setting', 'table'), ('endpoint_chore', 'table'), ('topic', 'table'),
-                       ('tenant_allowance', 'table'), ('portal_session', 'table'), ('idle', 'sequence'),
-                       ('job_id_seq', 'sequence'), ('operation_id_seq', 'sequence')) AS w (name, what)
+                       ('tenant_allowance', 'table'), ('portal_session', 'table'), ('mutex', 'table'),
+                       ('erasure', 'table'), ('idle', 'sequence'), ('job_id_seq', 'sequence'),
+                       ('operation_id_seq', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)
          UNION ALL

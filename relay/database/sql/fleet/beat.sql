@@ -10,12 +10,13 @@
 -- see relay/database/store/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
 --
 -- It also ends the pauses whose time is over (pause_set.sql) and wakes the replicas for these destinations (wake.sql).
--- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_failed.sql has work, and
--- `expiring` that check_expiry.sql may have. They are read here, so that an idle replica needs no statement for them.
+-- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql has
+-- work, and `expiring` that check_expiry.sql may have. They are read here, so that an idle replica needs no statement for
+-- them.
 --
 -- locks   this replica's row, which no other session locks; destinations, SKIP LOCKED.
--- index   replica_pkey; destination_pkey; expiry_pkey from its end, where no deleted rows lie. The update
---         changes no index (HOT).
+-- index   replica_pkey; destination_pkey; expiry_pkey and job_due from their ends, where no deleted rows lie. The
+--         update changes no index (HOT).
 -- order   name.
 WITH beat AS (
     UPDATE outbox.replica r
@@ -63,7 +64,8 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
           FROM outbox.destination d
          WHERE d.resumed_at > now() - interval '15 s') AS resumed,
        (SELECT f.value FROM flag f) AS idle,
-       EXISTS (SELECT FROM outbox.routing_failure) AS routing_failed,
+       EXISTS (SELECT FROM outbox.routing_failure)
+       OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL) AS routing_failed,
        (SELECT max(e.check_at) FROM outbox.expiry e) IS NOT NULL AS expiring
   FROM beat b
   JOIN outbox.replica r ON r.seen_at > now() - interval '15 s'

@@ -27,14 +27,15 @@ BEGIN
     GRANT SELECT, INSERT, DELETE ON outbox.backfill_job TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.copy_missing_jobs, outbox.move_jobs TO outbox_relay;
     GRANT SELECT, INSERT ON outbox.operation TO outbox_relay;
-    GRANT SELECT, DELETE ON outbox.routing_failure TO outbox_relay;
+    GRANT SELECT, INSERT, DELETE ON outbox.routing_failure TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE ON outbox.mutex, outbox.erasure TO outbox_relay;
     GRANT SELECT ON outbox.migration TO outbox_relay;
     GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
     GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.route_unrouted, outbox.longest_wait_s, outbox.write_event,
                               outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill
        TO outbox_relay;
-    GRANT EXECUTE ON FUNCTION outbox.advance_ids TO outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.advance_ids, outbox.try_lock TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE         ON outbox.endpoint_setting TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.topic            TO outbox_relay;
     GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
@@ -44,7 +45,7 @@ BEGIN
 
     GRANT EXECUTE ON FUNCTION
         outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint,
-        outbox.endpoints_of, outbox.endpoint_version, outbox.first_run_at, outbox.after_endpoints
+        outbox.endpoints_of, outbox.endpoints_since, outbox.endpoint_version, outbox.first_run_at, outbox.after_endpoints
        TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.longest_wait_s TO outbox_reader;
     GRANT EXECUTE ON FUNCTION outbox.after_endpoints TO PUBLIC, outbox_reader;
@@ -56,7 +57,7 @@ BEGIN
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
                     outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
                     outbox.backfill_job, outbox.routing_failure, outbox.expiry, outbox.endpoint_setting, outbox.topic,
-                    outbox.endpoint_chore, outbox.tenant_allowance, outbox.portal_session
+                    outbox.endpoint_chore, outbox.tenant_allowance, outbox.portal_session, outbox.mutex, outbox.erasure
        TO outbox_reader;
 END
 $$

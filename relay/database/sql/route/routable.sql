@@ -3,13 +3,24 @@
 -- endpoints can receive its topic.
 --
 -- locks   none; route.sql checks again.
--- index   job_unrouted; destination_topics; topic_pkey and endpoint_slot.
+-- index   job_unrouted; job_due, at its end; destination_topics; topic_pkey, endpoint_slot and erasure_pkey.
 -- order   id.
-WITH scanned AS MATERIALIZED (
-    SELECT j.id, j.topic, j.entity_key, j.tenant
+WITH skipped AS MATERIALIZED (
+    -- Only a dry run finds these, since route_skipped.sql comes first otherwise. Each scan reads them anew.
+    SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at
+      FROM outbox.job j
+     WHERE j.status = 'pending' AND j.destination IS NULL
+     LIMIT 10000
+),
+scanned AS MATERIALIZED (
+   (SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at
       FROM outbox.job j
      WHERE j.status = 'unrouted' AND j.id > %(after)s::bigint
      ORDER BY j.id
+     LIMIT %(width)s)
+     UNION ALL
+    SELECT k.* FROM skipped k WHERE k.id > %(after)s::bigint
+     ORDER BY id
      LIMIT %(width)s
 )
 SELECT s.id, s.topic, s.entity_key,
@@ -18,5 +29,5 @@ SELECT s.id, s.topic, s.entity_key,
             THEN outbox.subscribers(s.topic) || e.names END AS names,
        e.names IS NOT NULL AS in_catalogue
   FROM scanned s
- CROSS JOIN LATERAL outbox.endpoints_of(s.tenant, s.topic) AS e (names)
+ CROSS JOIN LATERAL outbox.endpoints_since(s.tenant, s.topic, s.created_at) AS e (names)
  ORDER BY s.id

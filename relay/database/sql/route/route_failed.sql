@@ -6,14 +6,16 @@
 -- would otherwise have lower ids than its own:
 --   * Another session has locked it, most often another replica that routes it.
 --   * An unfinished backfill copies the jobs up to its id, and might or might not copy this one as well.
+-- No job is routed while route_skipped.sql has work, since it may bring an earlier job of any entity.
 --
 -- locks   the jobs, SKIP LOCKED; their rows in routing_failure.
--- index   routing_failure_pkey; job_pkey.
+-- index   routing_failure_pkey; job_pkey; job_due, at its end.
 -- order   id.
 WITH failure AS MATERIALIZED (
     SELECT f.job_id, f.entity_key,
            (SELECT j.status FROM outbox.job j WHERE j.id = f.job_id) IS NOT DISTINCT FROM 'unrouted' AS is_unrouted
       FROM outbox.routing_failure f
+     WHERE NOT EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL)
      ORDER BY f.job_id
      LIMIT %(width)s
 ),

@@ -1,5 +1,9 @@
--- Counts the unrouted jobs, up to `cap`.
+-- Counts the unrouted jobs, up to `cap`, with those that route_skipped.sql has yet to make unrouted.
 --
 -- locks   none.
--- index   job_unrouted.
-SELECT count(*)::integer FROM (SELECT FROM outbox.job j WHERE j.status = 'unrouted' LIMIT %(cap)s) c
+-- index   job_unrouted; job_due, at its end.
+SELECT count(*)::integer
+  FROM (SELECT FROM outbox.job j WHERE j.status = 'unrouted'
+         UNION ALL
+        SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL
+         LIMIT %(cap)s) c

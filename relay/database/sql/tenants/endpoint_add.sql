@@ -1,6 +1,6 @@
 -- Adds an endpoint with only the origin of its URL. endpoint_seal.sql writes its credentials in the same transaction.
 --
--- locks   an advisory lock for the tenant, which only other additions wait for.
+-- locks   the tenant's key in outbox.mutex, which only other additions wait for.
 -- index   endpoint_slot.
 SELECT outbox.add_endpoint(
            tenant => %(tenant)s::text, url => %(origin)s::text, topics => %(topics)s::text[],

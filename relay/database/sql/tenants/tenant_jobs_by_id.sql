@@ -1,8 +1,8 @@
 -- Those of these jobs that belong to a tenant and to an endpoint, with their last error. The tenant may not see a job
--- that was discarded as forbidden.
+-- that was discarded as forbidden, nor one of an erased tenant that had the same name.
 --
 -- locks   none.
--- index   job_pkey; attempt_pkey. IS TRUE keeps job_tenant out of the plan.
+-- index   job_pkey; attempt_pkey; erasure_pkey; endpoint_pkey. IS TRUE keeps job_tenant out of the plan.
 -- order   newest first.
 SELECT j.id, j.destination AS endpoint, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts, j.created_at,
        CASE j.status WHEN 'pending' THEN j.run_at END AS due_at, j.finished_at, j.discard_reason,
@@ -20,4 +20,6 @@ SELECT j.id, j.destination AS endpoint, j.topic, j.entity_key, j.idempotency_key
        ) a ON true
  WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.tenant = %(tenant)s::text AND starts_with(j.destination, 'ep.')) IS TRUE
    AND j.discard_reason IS DISTINCT FROM 'forbidden'
+   AND ((j.created_at <= (SELECT x.erased_at FROM outbox.erasure x WHERE x.tenant = %(tenant)s::text)) IS NOT TRUE
+        OR (SELECT e.name FROM outbox.endpoint e WHERE e.name = j.destination) IS NOT NULL)
  ORDER BY j.id DESC

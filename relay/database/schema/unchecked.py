@@ -1,0 +1,37 @@
+"""Finds jobs that were written while the triggers of outbox.job were disabled."""
+
+from psycopg import errors
+
+from relay.database.connection.pool import Database
+from relay.database.schema.problems import Problem
+
+#: How many of the newest jobs are read. The whole table could take minutes.
+NEWEST = 100_000
+
+
+async def unchecked_problems(database: Database) -> list[Problem]:
+    """Returns the oldest of the newest jobs that is in a state which no statement of the relay can change."""
+    [[(first, last)]] = await database.transact(("newest_jobs", {"jobs": NEWEST}))
+    rule = None if first is None else await _broken_rule(database, first, last)
+    if rule is None:
+        return []
+    # The error names the rule but not the row.
+    while first < last:
+        middle = (first + last) // 2
+        if found := await _broken_rule(database, first, middle):
+            rule, last = found, middle
+        else:
+            first = middle + 1
+    sentence = (
+        f"job {first} was written while triggers were disabled, and breaks the rule {rule}, so it is not delivered and "
+        "can hold up others: correct it with an UPDATE of outbox.job, and check again for further such jobs"
+    )
+    return [Problem(sentence, stops=False, fault=True)]
+
+
+async def _broken_rule(database: Database, first: int, last: int) -> str | None:
+    try:
+        await database.transact(("impossible_jobs", {"first": first, "last": last}))
+    except errors.CheckViolation as error:
+        return error.diag.constraint_name
+    return None
