@@ -83,8 +83,9 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     """List jobs in any status, the newest first.
 
     With --status, jobs come in the order of its index: pending ones as they are claimed, others by destination, entity
-    and id. One call examines at most 10,000 jobs (2,500 with --error), and 1,000 payloads of those that match all other
-    filters. If there may be more matches, standard error has the --cursor that continues the list.
+    and id. One call examines at most 10,000 jobs (2,500 with --error), twice as many with a time range, and 1,000
+    payloads of those that match all other filters. If there may be more matches, standard error has the --cursor that
+    continues the list.
 
     \b
     Example: relay job list --destination billing --since 2h --json | jq .id

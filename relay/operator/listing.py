@@ -3,10 +3,13 @@
 import base64
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Any
 
 from relay.database.connection.pool import Database
+from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.discard import DiscardReason
@@ -26,15 +29,18 @@ STATUSES = {
     "unrouted": "unrouted",
 }
 SORTS = ("newest", "oldest")
-# How many jobs one page scans. A filter by error reads the last attempt of each.
+# How many jobs one page scans in each direction. A filter by error reads the last attempt of each.
 WIDTH = 10_000
 _WIDTH_WITH_ERRORS = 2_500
 # How many jobs are scanned to count those of one status.
 COUNTED = 500
 # How many payloads one page examines.
 PAYLOADS = 1_000
-# Ids are nearly in the order of the inserts; see id_at.sql.
+# A list begins this far outside its range, so that the jobs of short transactions come in order; see id_at.sql.
 _SLACK = timedelta(minutes=1)
+# For each walk by id: the opposite one, and the position after which it finds nothing.
+_OPPOSITE = {"newest": "oldest", "oldest": "newest"}
+_LAST_ID = {"newest": 0, "oldest": LARGEST_ID}
 # The first year that PostgreSQL cannot store in full.
 _END = 294_276
 
@@ -100,6 +106,9 @@ async def list_jobs(
     ones newest first, the others by destination. `key` is an idempotency key; finished jobs are found by it only among
     the newest `reach`. `payload` is a JSON path; one page examines at most PAYLOADS payloads of the other matches.
     Raises ValueError if it is invalid. `due` selects the pending jobs whose time has come, or has not.
+
+    A list by id begins at its time range. The job of a long transaction can lie on the other side of that point, so
+    the last pages scan that side.
     """
     [[(now,)]] = await database.transact(("now", {}))
     ids, found_all = None, True
@@ -111,18 +120,20 @@ async def list_jobs(
         "most": PAYLOADS if payload else most,
         "width": _WIDTH_WITH_ERRORS if selection.error else WIDTH,
     }
-    [rows] = await database.transact(("jobs", scan))
-    candidates = [row.id for row in rows if row.matches]
+    rows = await _read(database, scan)
+    candidates = [row.id for row, _ in rows if row.matches]
     accepted = await matching_payloads(database, candidates, payload) if payload else set(candidates)
     examined, jobs, last, more = 0, list[ListedJob](), None, False
-    for row in rows:
+    for row, position in rows:
         if len(jobs) == most or examined == PAYLOADS:
             more = True
             break
-        last, more = IndexPosition.of(row), row.more
+        last, more = position, row.more
         examined += row.matches
         if row.matches and row.id in accepted:
             jobs.append(row.into(ListedJob))
+    if scan["walk"] in _OPPOSITE:
+        jobs.sort(key=lambda job: job.id, reverse=scan["walk"] == "newest")
     complete = found_all and (len(jobs) == most or not more)
     cursor = _cursor(last) if last and more else None
     return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))
@@ -132,12 +143,34 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
     """Counts the selected jobs of each status among the first COUNTED that `list_jobs` would scan for it."""
     [[(now,)]] = await database.transact(("now", {}))
     limits = {"counting": True, "most": COUNTED, "width": COUNTED}
-    scans = [await _scan(database, selection, now, status=status) for status in STATUSES]
-    results = await database.transact(*(("jobs", {**scan, **limits}) for scan in scans))
+    usual = [{**await _scan(database, selection, now, status=status), **limits} for status in STATUSES]
+    scans = [*usual, *filter(None, map(_rest, usual))]
+    results = await database.transact(*(("jobs", scan) for scan in scans))
+    found: dict[object, list[Row]] = {status: [] for status in STATUSES}
+    for scan, rows in zip(scans, results, strict=True):
+        found[scan["status"]] += rows
     return {
-        status: JobCount(sum(row.matches for row in rows), any(row.more for row in rows))
-        for status, rows in zip(STATUSES, results, strict=True)
+        status: JobCount(sum(row.matches for row in found[status]), any(row.more for row in found[status]))
+        for status in STATUSES
     }
+
+
+async def _read(database: Database, scan: Mapping[str, Any]) -> list[tuple[Row, IndexPosition]]:
+    """Returns the rows of jobs.sql, each with the position after it. If the walk has ended, its `_rest` follows."""
+    [rows] = await database.transact(("jobs", scan))
+    found = [(row, IndexPosition.of(row)._replace(rest_id=scan["rest_id"])) for row in rows]
+    if (rest := _rest(scan)) and len(rows) <= scan["most"] and not any(row.more for row in rows):
+        [rows] = await database.transact(("jobs", rest))
+        ended = _LAST_ID[scan["walk"]]
+        found += [(row, IndexPosition.of(row)._replace(after_id=ended, rest_id=row.id)) for row in rows]
+    return found
+
+
+def _rest(scan: Mapping[str, Any]) -> Parameters | None:
+    """Returns the scan of the ids on the other side of the point where a walk began, if there is one."""
+    if scan["rest_id"] is None or scan["walk"] not in _OPPOSITE:
+        return None
+    return {**scan, "walk": _OPPOSITE[scan["walk"]], "after_id": scan["rest_id"]}
 
 
 async def _scan(
@@ -175,34 +208,36 @@ async def _scan(
 async def _start(
     database: Database, selection: Selection, walk: str, since: datetime | None, until: datetime | None
 ) -> IndexPosition:
-    """Returns the position before the first job that can match."""
+    """Returns the position at which a list begins."""
     at = {
         "newest": until and min(until, LATEST - _SLACK) + _SLACK,
         "oldest": since and max(since, EARLIEST + _SLACK) - _SLACK,
     }.get(walk)
     if at is not None:
         [[(job_id,)]] = await database.transact(("id_at", {"at": at}))
-        return IndexPosition(job_id if walk == "newest" else job_id - 1, "", "")
+        after_ids = {"newest": job_id, "oldest": max(0, job_id - 1)}
+        return IndexPosition(after_ids[walk], rest_id=after_ids[_OPPOSITE[walk]])
     entity_key = selection.entity_key if walk == "lanes" and selection.destination else None
     return IndexPosition(LARGEST_ID if walk == "newest" else 0, selection.destination or "", entity_key or "")
 
 
 def _cursor(position: IndexPosition) -> str:
-    return base64.urlsafe_b64encode(json.dumps(position).encode()).decode().rstrip("=")
+    values = position[:-1] if position.rest_id is None else position
+    return base64.urlsafe_b64encode(json.dumps(values).encode()).decode().rstrip("=")
 
 
 def parse_cursor(cursor: str) -> IndexPosition:
     """Returns the position that a page has as its `cursor`. Raises ValueError for any other text."""
     try:
         values = json.loads(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)))
-        job_id, destination, entity_key, priority, retry, run_at = values
+        job_id, destination, entity_key, priority, retry, run_at, *rest = values
         names = (destination or "", entity_key or "")
         # PostgreSQL stores years that Python cannot represent.
         if year := re.match(r"\d{4,6}(?=-\d\d-\d\d \d\d:)", run_at):
             datetime.fromisoformat("2000" + run_at[year.end() :])
         text_is_valid = year and int(year[0]) < _END and b"\0" not in "".join(names).encode()
-        if text_is_valid and 0 <= job_id <= LARGEST_ID and 0 <= priority <= 3:
-            return IndexPosition(int(job_id), *names, int(priority), bool(retry), run_at)
+        if text_is_valid and all(0 <= each <= LARGEST_ID for each in (job_id, *rest)) and 0 <= priority <= 3:
+            return IndexPosition(int(job_id), *names, int(priority), bool(retry), run_at, *map(int, rest))
     except (ValueError, TypeError, AttributeError, RecursionError):
         pass
     raise ValueError("this is not the cursor of a page")

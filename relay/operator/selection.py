@@ -62,7 +62,10 @@ async def resolve_range(database: Database, selection: Selection) -> tuple[Selec
 
 
 class IndexPosition(NamedTuple):
-    """The job after which a statement continues, under the names of its parameters."""
+    """The job after which a statement continues, under the names of its parameters.
+
+    A list by id that begins in the middle turns round at its end, and continues after `rest_id` the other way.
+    """
 
     after_id: int = 0
     after_destination: str | None = ""
@@ -70,6 +73,7 @@ class IndexPosition(NamedTuple):
     after_priority: int = -1
     after_retry: bool = False
     after_run_at: str = "-infinity"
+    rest_id: int | None = None
 
     @classmethod
     def of(cls, row: Row) -> "IndexPosition":

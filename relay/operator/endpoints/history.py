@@ -5,9 +5,10 @@ A job's `id` and a page's `cursor` come from the sequence of all jobs, like the 
 
 from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
-from typing import Literal, cast, get_args
+from typing import Literal, NamedTuple, cast, get_args
 
 from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.delivery import LARGEST_ID
 from relay.operator.endpoints.scope import Scope, check_text
@@ -16,11 +17,12 @@ from relay.rules.times import LATEST
 
 EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]
 STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
-#: How many jobs of the tenant one page scans, and how many it returns at most.
+#: How many jobs of the tenant one page scans in each direction, and how many it returns at most.
 WIDTH = 5_000
 MOST = 200
 _RESPONSE_BYTES = 4_096
 _DISORDER = timedelta(minutes=1)
+_ID_DIGITS = len(str(LARGEST_ID))
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,10 @@ class EndpointJob:
 
 @dataclass(frozen=True, slots=True)
 class EndpointJobPage:
-    """Jobs, newest first. `cursor` is null after the last page; an earlier page can be short or empty."""
+    """Jobs, newest first. `cursor` is null after the last page; an earlier page can be short or empty.
+
+    With `until`, a job whose transaction was open for more than a minute can come on a later page than older jobs.
+    """
 
     jobs: list[EndpointJob]
     cursor: str | None
@@ -95,6 +100,25 @@ class EndpointJobDetails:
     attempts: list[EndpointAttempt]
 
 
+class _Unread(NamedTuple):
+    """The ids that a list has yet to scan: first downwards from `before`, then upwards from `after`."""
+
+    before: int
+    after: int | None = None
+
+    @classmethod
+    def of(cls, cursor: str) -> "_Unread":
+        """Raises InvalidFieldError."""
+        if len(cursor) != 2 * _ID_DIGITS:
+            return cls(position(cursor, 0))
+        return cls(position(cursor[:_ID_DIGITS], 0), position(cursor[_ID_DIGITS:], 0))
+
+    @property
+    def cursor(self) -> str:
+        """Only digits, like every other cursor."""
+        return str(self.before) if self.after is None else f"{self.before:0{_ID_DIGITS}}{self.after:0{_ID_DIGITS}}"
+
+
 async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: str | None = None) -> EndpointJobPage:
     """Returns at most `most` jobs, from the `cursor` of the previous page on. Raises InvalidFieldError."""
     filters = asdict(wanted)
@@ -104,11 +128,9 @@ async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: 
     if not 1 <= most <= MOST:
         raise InvalidFieldError("limit", f"expected 1 to {MOST}")
     filters |= {"since": await as_time(scope, wanted.since), "until": await as_time(scope, wanted.until)}
-    before = position(cursor, LARGEST_ID) if cursor is not None else await _id_after(scope, filters["until"])
-    scan = {"tenant": scope.tenant, "before": before, "width": WIDTH, "most": most + 1}
-    [[(ids, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**filters, **scan}))
-    following = ids[most - 1] if len(ids) > most else last_scanned
-    return EndpointJobPage(await find_jobs(scope, ids[:most]), following and str(following))
+    unread = _Unread.of(cursor) if cursor is not None else await _start(scope, filters["until"])
+    ids, left = await _scan(scope, filters, unread, most)
+    return EndpointJobPage(await find_jobs(scope, ids), left and left.cursor)
 
 
 async def find_job(scope: Scope, job_id: int) -> EndpointJob:
@@ -150,12 +172,26 @@ def position(cursor: str | None, start: int) -> int:
     return int(cursor)
 
 
-async def _id_after(scope: Scope, until: datetime | None) -> int:
-    """Returns where the walk begins. Ids are nearly in the order of the inserts, so that is a minute after `until`."""
+async def _start(scope: Scope, until: datetime | None) -> _Unread:
+    """A list begins a minute after `until`. Above that, only the jobs of long transactions can match."""
     if until is None or until > LATEST - _DISORDER:
-        return LARGEST_ID
+        return _Unread(LARGEST_ID)
     [[(job_id,)]] = await scope.database.transact(("id_at", {"at": until + _DISORDER}))
-    return int(job_id)
+    return _Unread(job_id, max(0, job_id - 1))
+
+
+async def _scan(scope: Scope, filters: Parameters, unread: _Unread, most: int) -> tuple[list[int], _Unread | None]:
+    """Returns the ids of one page, and what is left."""
+    scan = {**filters, "tenant": scope.tenant, "width": WIDTH, "most": most + 1, "before": None, "after": None}
+    [[(ids, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**scan, "before": unread.before}))
+    if before := ids[most - 1] if len(ids) > most else last_scanned:
+        return ids[:most], _Unread(before, unread.after)
+    if unread.after is None:
+        return ids, None
+    [[(late, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**scan, "after": unread.after}))
+    room = most - len(ids)
+    after = late[room] - 1 if len(late) > room else last_scanned
+    return ids + late[:room], None if after is None else _Unread(0, after)
 
 
 async def _row(scope: Scope, job_id: int) -> Row:

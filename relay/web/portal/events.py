@@ -1,6 +1,7 @@
 """The pages on which a customer finds, resends and skips events. An event is a job of one of its endpoints."""
 
-from datetime import timedelta
+import re
+from datetime import datetime, timedelta
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
@@ -14,6 +15,15 @@ from relay.web.portal.wording import STATUSES
 
 _FILTERS = ("endpoint", "topic", "entity", "key", "since", "until", "status")
 _PER_PAGE = 25
+_TIME_OF_DAY = re.compile(r"[T ]\d\d:\d\d(?P<seconds>:\d\d)?$")
+
+
+def _until(visit: Visit) -> datetime | timedelta | None:
+    """Returns the end of the range. A browser's field names a minute or a second, and all of it is meant."""
+    until, named = time_in(visit, "until"), _TIME_OF_DAY.search(visit.field("until"))
+    if not (named and isinstance(until, datetime)):
+        return until
+    return until.replace(second=until.second if named["seconds"] else 59, microsecond=999_999)
 
 
 class EventPages(Pages):
@@ -39,7 +49,7 @@ class EventPages(Pages):
             idempotency_key=visit.field("key") or None,
             status=STATUSES.get(visit.field("status")),
             since=time_in(visit, "since"),
-            until=time_in(visit, "until"),
+            until=_until(visit),
         )
         found = await history.list_jobs(self.scope(visit), wanted, most=_PER_PAGE, cursor=self.cursor(visit))
         return self.templating.page(

@@ -62,6 +62,8 @@ async def test_a_wrong_cursor_or_destination_is_refused(relay: Relay) -> None:
         [1, "a", "b", 1, False, "2026-02-31 00:00:00+00"],
         [1, "a", "b", 1, False, "2026-W01-1"],
         [1, "a", "b", 1, False, "300000-01-01 00:00:00+00"],
+        [1, "a", "b", 1, False, "2026-01-01 00:00:00+00", 2**63],
+        [1, "a", "b", 1, False, "2026-01-01 00:00:00+00", 1, 1],
         {},
     ],
     ids=str,

@@ -182,6 +182,15 @@ async def test_events_are_found_by_topic_entity_time_key_and_status_and_page_by_
     assert await found("/events?since=2020-01-01T12:01") == (newest, None)
 
 
+async def test_a_range_includes_its_last_minute_or_second(acme, customer, connection):
+    await added(acme)
+    wanted = await job(connection, "acme", {"created_at": "'2020-01-01 19:15:30.5Z'"})
+    later = await job(connection, "acme", {"created_at": "'2020-01-01 19:16Z'"})
+    for until, found in {"19:15": True, "19:15:30": True, "19:15:29": False, "19:15:00": False}.items():
+        page = (await customer.get(f"/events?since=2020-01-01T19:15&until=2020-01-01T{until}")).text
+        assert (event(wanted) in page, event(later) in page) == (found, False), until
+
+
 async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
     await added(acme)
     wanted = await job(connection, "acme", {"created_at": "'2020-01-01 12:00Z'"})

@@ -1,15 +1,19 @@
 """Listing, resending, skipping and erasing the jobs of a tenant."""
 
 import asyncio
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
+from relay.database.connection.pool import Database
 from relay.errors import AllowanceError, NotFoundError, RelayError
 from relay.operator.endpoints import changes, erasure, history, resending
 from relay.operator.endpoints.history import JobFilter
 from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
+from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.integration.cli.test_long_transactions import BEGAN
 from tests.integration.tenants.conftest import BLOCKING, DEAD, DONE, added, failed, job, rows, with_policy
 
 HOUR = timedelta(hours=1)
@@ -56,6 +60,33 @@ async def test_a_page_scans_a_bounded_number_of_jobs(acme: Scope, connection: Co
     while pages[-1].cursor:
         pages.append(await history.list_jobs(acme, JobFilter(), most=2, cursor=pages[-1].cursor))
     assert [[each.id for each in page.jobs] for page in pages] == [[], [ids[2], ids[1]], [ids[0]]]
+
+
+@pytest.mark.parametrize(("width", "most"), [(2, 1), (2, 50), (100, 1), (100, 50)])
+async def test_every_range_lists_the_jobs_of_long_transactions_once(
+    acme: Scope, connection: Connection, database: str, width: int, most: int
+) -> None:
+    await added(acme)
+    began = {await job(connection, "acme", {"created_at": f"now() - interval '{hours} h'"}): hours for hours in BEGAN}
+    async with (SmallPages if width == 2 else Database)(database, name="test", pool_size=1) as pool:
+        scope = replace(acme, database=pool)
+        for since, until in [(31, 29), (17.5, 16.5), (16.5, 12.5), (19.5, 9.5), (6, 0)]:
+            wanted = JobFilter(since=since * HOUR, until=until * HOUR)
+            pages = [await history.list_jobs(scope, wanted, most=most)]
+            while pages[-1].cursor:
+                pages.append(await history.list_jobs(scope, wanted, most=most, cursor=pages[-1].cursor))
+            found = sorted(each.id for page in pages for each in page.jobs)
+            assert found == [each for each, hours in began.items() if until < hours < since], (since, until)
+
+
+async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: Scope, connection: Connection) -> None:
+    await added(acme)
+    await connection.execute(MANY, ("order.paid", history.WIDTH))
+    await connection.execute("UPDATE outbox.job SET created_at = now() - interval '3 h'")
+    await job(
+        connection, "acme", {**DONE, "created_at": "now() - interval '3 h'", "finished_at": "now() - '2 h'::interval"}
+    )
+    assert (await history.list_jobs(acme, JobFilter(since=HOUR))).cursor is None
 
 
 async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Scope, connection: Connection) -> None:

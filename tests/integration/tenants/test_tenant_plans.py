@@ -20,7 +20,7 @@ SCAN = {"tenant": "acme", "width": 20, "most": 10}
 IDS = {"tenant": "acme", "ids": [1, 2, 3]}
 CASES: dict[str, Parameters] = {
     "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
-    "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62},
+    "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None},
     "tenant_jobs_by_id": IDS,
     "tenant_jobs_delete": IDS,
     "tenant_jobs_forget": IDS,
@@ -29,6 +29,7 @@ CASES: dict[str, Parameters] = {
     "lane_front": {"name": NAME, "entity_key": "order-7", "most": 10},
     "endpoint_dead": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
 }
+UPWARDS = {**SCAN, **FILTERS, "before": None, "after": 190}
 # The table has more than 500 pages.
 MOST = 120
 FILL = """
@@ -55,15 +56,15 @@ async def planner(postgres: Postgres, template: str) -> AsyncIterator[Planner]:
         yield planner
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize(("name", "parameters"), [*CASES.items(), ("tenant_jobs", UPWARDS)], ids=[*CASES, "upwards"])
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
 def test_each_statement_reads_only_its_indexes_and_few_pages(
-    planner: Planner, name: str, mode: Mode, statistics: Statistics
+    planner: Planner, name: str, parameters: Parameters, mode: Mode, statistics: Statistics
 ) -> None:
     with planner.knowing(statistics):
         # The first run also reads the catalog, for the functions that it calls.
-        plan = [planner.explain(name, CASES[name], mode, analyze=True) for _ in range(2)][-1]
+        plan = [planner.explain(name, parameters, mode, analyze=True) for _ in range(2)][-1]
     assert not scanned(plan) & {"job", "attempt"}
     assert {index for index in indexes(plan) if re.match("job_|attempt_", index)} <= named_indexes(name)
     assert buffers(plan) <= MOST

@@ -9,10 +9,13 @@
 -- Without a `destination`, `dead` reads the ranges before and behind the endpoints, whose names continue in hexadecimal.
 -- Their dead jobs concern their tenants, and can be very many.
 --
--- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. The order by id is nearly
--- that of the inserts, so `newest` ends a minute before `since`, and `oldest` a minute after `until`. `error` is the
--- class and detail of the last attempt. `due` selects the pending jobs whose time has come, or has not. A filter that
--- is null matches everything. A caller that only counts sets `counting`, and gets no `error`.
+-- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. `error` is the class and
+-- detail of the last attempt. `due` selects the pending jobs whose time has come, or has not. A filter that is null
+-- matches everything. A caller that only counts sets `counting`, and gets no `error`.
+--
+-- `created_at` is the start of the job's transaction, which may draw the id any time later. So it ends no walk. But
+-- `newest` ends at a job that a later transaction finished before `since`: all lower ids were drawn before that. The
+-- minute covers the length of that transaction.
 --
 -- locks   none.
 -- index   job_pkey, job_due, job_lane, job_dead, job_unrouted or job_running; attempt_pkey. "The rows from here on" can
@@ -119,9 +122,11 @@ found AS MATERIALIZED (
                                 AND (%(walk)s::text <> 'lanes' OR %(entity_key)s::text IS NULL
                                      OR s.entity_key = %(entity_key)s::text))
                        WHEN %(walk)s::text = 'newest'
-                       THEN %(since)s::timestamptz IS NULL OR s.created_at >= %(since)s::timestamptz - interval '1 min'
-                       WHEN %(walk)s::text = 'oldest'
-                       THEN %(until)s::timestamptz IS NULL OR s.created_at <= %(until)s::timestamptz + interval '1 min'
+                       THEN %(since)s::timestamptz IS NULL
+                            OR NOT EXISTS (SELECT
+                                             FROM scanned e
+                                            WHERE e.finished_at > e.created_at
+                                              AND e.finished_at < %(since)s::timestamptz - interval '1 min')
                        ELSE true END AS in_scope,
                   CASE WHEN %(by_end)s::boolean THEN s.finished_at ELSE s.created_at END AS at
            ) h

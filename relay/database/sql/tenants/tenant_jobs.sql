@@ -1,17 +1,28 @@
--- Scans `width` jobs of a tenant below the id `before`. Returns the ids of up to `most` jobs of endpoints that match,
--- and the last id scanned if more may follow. A filter that is null matches everything.
+-- Scans `width` jobs of a tenant: down from the id `before`, or up from the id `after`. One of the two is null. Returns
+-- the ids of up to `most` jobs of endpoints that match, and the last id scanned if more may follow. A filter that is
+-- null matches everything.
 --
--- Ids are nearly in the order of the inserts, so the walk ends a minute before `since`.
+-- The walk down ends at a job that had finished before `since`, for the reason in jobs.sql.
 --
 -- locks   none.
--- index   job_tenant, read backwards. A comparison of rows can only be read from that index.
--- order   newest first.
+-- index   job_tenant. A comparison of rows can only be read from that index.
+-- order   that of the walk.
 WITH scanned AS MATERIALIZED (
-    SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.discard_reason
-      FROM outbox.job j
-     WHERE (j.tenant, j.id) < (%(tenant)s::text, %(before)s::bigint) AND j.tenant >= %(tenant)s::text
-     ORDER BY j.tenant DESC, j.id DESC
-     LIMIT %(width)s
+    (SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.finished_at,
+            j.discard_reason, -j.id AS place
+       FROM outbox.job j
+      WHERE %(before)s::bigint IS NOT NULL
+        AND (j.tenant, j.id) < (%(tenant)s::text, %(before)s::bigint) AND j.tenant >= %(tenant)s::text
+      ORDER BY j.tenant DESC, j.id DESC
+      LIMIT %(width)s)
+     UNION ALL
+    (SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.finished_at,
+            j.discard_reason, j.id AS place
+       FROM outbox.job j
+      WHERE %(after)s::bigint IS NOT NULL
+        AND (j.tenant, j.id) > (%(tenant)s::text, %(after)s::bigint) AND j.tenant <= %(tenant)s::text
+      ORDER BY j.tenant, j.id
+      LIMIT %(width)s)
 )
 SELECT ARRAY(SELECT s.id
                FROM scanned s
@@ -24,9 +35,10 @@ SELECT ARRAY(SELECT s.id
                 AND (%(idempotency_key)s::text IS NULL OR s.idempotency_key = %(idempotency_key)s::text)
                 AND (%(since)s::timestamptz IS NULL OR s.created_at >= %(since)s::timestamptz)
                 AND (%(until)s::timestamptz IS NULL OR s.created_at <= %(until)s::timestamptz)
-              ORDER BY s.id DESC
+              ORDER BY s.place
               LIMIT %(most)s) AS ids,
-       (SELECT min(s.id)
+       (SELECT abs(max(s.place))
           FROM scanned s
         HAVING count(*) = %(width)s
-           AND (max(s.created_at) < %(since)s::timestamptz - interval '1 min') IS NOT TRUE) AS last_scanned
+           AND bool_or(%(before)s::bigint IS NOT NULL AND s.finished_at > s.created_at
+                       AND s.finished_at < %(since)s::timestamptz - interval '1 min') IS NOT TRUE) AS last_scanned

@@ -1,0 +1,85 @@
+"""A job has the time at which its transaction began, but the id of its INSERT. Every selection by time finds it."""
+
+from datetime import timedelta
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.operator.erasure import Erasure
+from relay.operator.listing import count_jobs, list_jobs, parse_cursor
+from relay.operator.replays import Replays
+from relay.operator.selection import Selection
+from tests.integration.cli.conftest import Connection, Relay, rows
+from tests.integration.cli.test_job_cancel_many import SmallPages
+
+# How many hours ago the transaction of each job began, by id. The long ones are 7, 8, 12 and 16.
+BEGAN = [20, 19, 18, 17, 16, 15, 30, 30, 14, 13, 12, 17, 11, 10, 9, 17, 8, 7]
+FILL = """
+    INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, claims, created_at, finished_at)
+    SELECT 'billing', 'order.paid', '{}', 'done', false, 1, now() - hours * interval '1 h',
+           now() - min(hours) OVER (ORDER BY n) * interval '1 h' + interval '1 s'
+      FROM unnest(%s::integer[]) WITH ORDINALITY AS began (hours, n)
+     ORDER BY n
+"""
+
+
+@pytest.fixture(autouse=True)
+async def _jobs(connection: Connection) -> None:
+    await connection.execute(FILL, (BEGAN,))
+
+
+def between(since: float, until: float) -> Selection:
+    return Selection(since=timedelta(hours=since), until=timedelta(hours=until))
+
+
+async def pages(pool: Database, selection: Selection, sort: str, most: int) -> list[list[int]]:
+    found = [await list_jobs(pool, selection, most=most, sort=sort)]
+    while cursor := found[-1].cursor:
+        found.append(await list_jobs(pool, selection, most=most, sort=sort, after=parse_cursor(cursor)))
+    return [[job.id for job in page.jobs] for page in found]
+
+
+@pytest.mark.parametrize("sort", ["newest", "oldest"])
+@pytest.mark.parametrize(("kind", "most"), [(Database, 1), (Database, 50), (SmallPages, 1), (SmallPages, 50)])
+async def test_every_range_lists_each_of_its_jobs_once(
+    database: str, sort: str, kind: type[Database], most: int
+) -> None:
+    async with kind(database, name="test", pool_size=1) as pool:
+        for since, until in [(31, 29), (17.5, 16.5), (16.5, 12.5), (19.5, 9.5), (15.5, 14.5), (6, 0)]:
+            found = await pages(pool, between(since, until), sort, most)
+            wanted = [job for job, hours in enumerate(BEGAN, 1) if until < hours < since]
+            assert sorted(job for page in found for job in page) == wanted, (since, until)
+
+
+async def test_a_search_ends_at_a_job_that_finished_before_its_range(database: str) -> None:
+    async with SmallPages(database, name="test", pool_size=1) as pool:
+        assert await pages(pool, Selection(since=timedelta(hours=8.5)), "newest", 50) == [[18, 17], []]
+
+
+async def test_the_first_page_has_them_in_the_order_of_ids(relay: Relay) -> None:
+    listed = await relay("job", "list", "--since", "1050m", "--until", "990m", "--json")
+    assert ([job["id"] for job in listed.lines], "--cursor" in listed.err) == ([16, 12, 4], False)
+
+
+async def test_the_dashboard_counts_them(database: str) -> None:
+    async with Database(database, name="test", pool_size=1) as pool:
+        done = (await count_jobs(pool, between(17.5, 16.5)))["done"]
+    assert (done.jobs, done.more) == (3, False)
+
+
+async def test_a_change_of_many_jobs_selects_them(database: str) -> None:
+    async with SmallPages(database, name="test", pool_size=1) as pool:
+        report = await Erasure(pool, actor="test").erase(between(17.5, 16.5), dry_run=True)
+    assert report.matched == 3
+
+
+async def test_a_replay_selects_them_by_their_delivery(database: str) -> None:
+    async with SmallPages(database, name="test", pool_size=1) as pool:
+        selection = Selection(destination="billing", since=timedelta(hours=15.5), until=timedelta(hours=14.5))
+        assert (await Replays(pool, configured=["billing"]).plan(selection)).jobs == 3
+
+
+async def test_a_backfill_copies_the_jobs_on_both_sides_of_them(relay: Relay, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    assert (await relay("backfill", "search", "--from", "billing", "--since", "1050m")).code == 0
+    assert await rows(connection, "SELECT count(*) FROM outbox.job WHERE destination = 'search'") == [(13,)]
