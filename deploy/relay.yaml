@@ -10,6 +10,7 @@ endpoints:
   keys: [{env: ENDPOINT_KEY}]
   topics:
     order.paid: {description: An order was paid., example: {order_id: 42}}
+  collect_disabled_s: 604800  # a customer whose endpoint was disabled has a week to enable it, and misses nothing
   # Only because the customers' receiver is a container here. By default, endpoints need https and a public address.
   egress: any
   insecure_http: true

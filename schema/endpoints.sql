@@ -14,6 +14,7 @@ CREATE TABLE outbox.endpoint_setting (
     max_per_tenant integer NOT NULL,
     insecure_http  boolean NOT NULL,
     generation     bigint  NOT NULL,
+    collect_disabled_s double precision NOT NULL DEFAULT 0,
     CONSTRAINT endpoint_setting_pkey PRIMARY KEY (latest),
     CONSTRAINT endpoint_setting_is_one_row CHECK (latest)
 );
@@ -61,7 +62,7 @@ CREATE TABLE outbox.endpoint (
     state_since     timestamptz      NOT NULL DEFAULT now(),
     state_by        text             NOT NULL DEFAULT 'tenant',
     state_why       text,
-    missed_from     timestamptz,                              -- the last period in which it was disabled
+    missed_from     timestamptz,                              -- the last period in which it got no new jobs
     missed_until    timestamptz,
 
     -- A replica sends a job only if the claim has returned the version that the replica has cached.
@@ -78,6 +79,9 @@ CREATE TABLE outbox.endpoint (
     failing         boolean          NOT NULL DEFAULT false,  -- relay.endpoint.failing has been written
     probing         boolean          NOT NULL DEFAULT false,  -- it gets one request at a time, at `probe_at`
     probe_at        timestamptz,                              -- NULL while probing: as soon as a job is due
+
+    -- An endpoint that the relay has disabled still gets new jobs until this time. They wait, as in a pause.
+    collects_until  timestamptz,
 
     CONSTRAINT endpoint_pkey PRIMARY KEY (name),
     -- Routing reads this index. It also keeps the limit against two additions that do not see each other.
@@ -150,7 +154,8 @@ AS $$
 BEGIN
     RETURN (SELECT ARRAY(SELECT e.name
                            FROM outbox.endpoint e
-                          WHERE e.tenant = endpoints_of.tenant AND e.state <> 'disabled' AND e.topics && t.patterns)
+                          WHERE e.tenant = endpoints_of.tenant AND e.topics && t.patterns
+                            AND (e.state <> 'disabled' OR e.collects_until > now()))
               FROM outbox.topic t
              WHERE t.name = endpoints_of.topic AND t.routed);
 END
@@ -247,10 +252,15 @@ BEGIN
         NEW.probe_at := NULL;
         NEW.retry_at := NULL;
         NEW.failed_for_s := 0;
-        IF OLD.state = 'disabled' THEN
-            NEW.missed_from := OLD.state_since;
+        IF OLD.state = 'disabled' AND (OLD.collects_until > now()) IS NOT TRUE THEN
+            NEW.missed_from := coalesce(OLD.collects_until, OLD.state_since);
             NEW.missed_until := now();
         END IF;
+        NEW.collects_until := (SELECT now() + s.collect_disabled_s * interval '1 s'
+                                 FROM outbox.endpoint_setting s
+                                WHERE NEW.state = 'disabled' AND NEW.state_by = 'relay' AND s.collect_disabled_s > 0);
+    ELSIF NEW.state_by = 'operator' AND NEW.collects_until > now() THEN
+        NEW.collects_until := now();
     END IF;
     RETURN NEW;
 END

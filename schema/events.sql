@@ -126,7 +126,8 @@ BEGIN
     END IF;
     IF NEW.state = 'disabled' AND OLD.state <> 'disabled' THEN
         PERFORM outbox.write_event('endpoint.disabled', NEW.name, json_build_object(
-                    'tenant', NEW.tenant, 'origin', NEW.origin, 'by', NEW.state_by, 'why', NEW.state_why));
+                    'tenant', NEW.tenant, 'origin', NEW.origin, 'by', NEW.state_by, 'why', NEW.state_why,
+                    'collects_until', NEW.collects_until));
     END IF;
     RETURN NULL;
 END

@@ -70,6 +70,9 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
     if not section.topics:
         yield KeyProblem(("endpoints", "topics"), "no topic: list those that customers may receive")
     yield from _retry(section.retry, ("endpoints", "retry"))
+    if section.collect_disabled_s > section.discard_after_s:
+        text = f"must be at most {{other}}, {section.discard_after_s:g} s, or the collected jobs would expire"
+        yield KeyProblem(("endpoints", "collect_disabled_s"), text, ("endpoints", "discard_after_s"))
     for index, signature in enumerate(section.signatures):
         if signature.header is None and not _only_adds_headers(signature):
             text = "is required, unless the entry has only id_header or topic_header"

@@ -16,6 +16,7 @@ from relay.config.value_types import (
     Number,
     Prefix,
     Seconds,
+    SecondsOrZero,
     Token,
     TopicHeaderName,
     matching,
@@ -119,6 +120,9 @@ class EndpointsSection(Section):
     disable_after_s: Seconds = 5 * _DAY_S
     """Time without a delivery, while attempts fail, until an endpoint is disabled. A pause of this length disables it
     too."""
+    collect_disabled_s: SecondsOrZero = 0
+    """How long an endpoint that the relay has disabled still gets new jobs. They wait, so a tenant that enables it by
+    then misses nothing. It applies to endpoints that are disabled after `relay sync`."""
     discard_after_s: Seconds = 30 * _DAY_S
     """Age at which the waiting and dead jobs of endpoints are discarded as expired."""
     rotation_overlap_s: Seconds = _DAY_S

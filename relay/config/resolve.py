@@ -27,6 +27,7 @@ _OF_EACH_ENDPOINT = ("deadline_s", "connect_timeout_s", "max_in_flight", "egress
 _OF_ALL_ENDPOINTS = (
     *("reveal", "enabled", "insecure_http", "max_per_tenant", "max_in_flight_per_tenant", "probe_cap_s"),
     *("disable_after_s", "discard_after_s", "rotation_overlap_s", "tests_per_hour", "resends_per_hour"),
+    "collect_disabled_s",
 )
 
 

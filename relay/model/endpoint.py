@@ -87,6 +87,7 @@ class EndpointPolicy:
     max_in_flight_per_tenant: int
     probe_cap_s: float
     disable_after_s: float
+    collect_disabled_s: float
     discard_after_s: float
     rotation_overlap_s: float
     tests_per_hour: int

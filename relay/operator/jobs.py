@@ -18,7 +18,7 @@ from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
 from relay.rules.endpoint_why import EndpointCondition
 from relay.rules.redrive import CANCELLABLE
-from relay.rules.why import FailedAttempt, Holder, JobState, LastOperation, why, why_of_endpoint
+from relay.rules.why import DisabledEndpoint, FailedAttempt, Holder, JobState, LastOperation, why, why_of_endpoint
 
 # How many rows of each index a search by key scans, and how many jobs it returns; see find.sql.
 REACH = 100_000
@@ -157,15 +157,19 @@ class Jobs:
         return found[0].into(EndpointCondition) if found else None
 
     async def _states(self, ids: Sequence[int]) -> list[JobState]:
-        found, attempts = await self._database.transact(
+        found, attempts, disabled = await self._database.transact(
             ("show", {"ids": list(ids), "cap": _AHEAD_CAP}),
             ("attempts", {"ids": list(ids), "response_bytes": _RESPONSE_BYTES}),
+            ("missed_by", {"ids": list(ids)}),
         )
         failures: dict[int, list[FailedAttempt]] = {}
         for row in attempts:
             text, encoded = readable(row.response, cut=len(row.response) == _RESPONSE_BYTES)
             failures.setdefault(row.job_id, []).append(row.into(FailedAttempt, response=text, response_base64=encoded))
-        return [_state(row, failures.get(row.id, [])) for row in found]
+        missed_by: dict[int, list[DisabledEndpoint]] = {}
+        for row in disabled:
+            missed_by.setdefault(row.id, []).append(row.into(DisabledEndpoint))
+        return [replace(_state(row, failures.get(row.id, [])), missed_by=missed_by.get(row.id, [])) for row in found]
 
     async def _contents(self, ids: Sequence[int]) -> dict[int, Content]:
         [found] = await self._database.transact(("body", {"ids": list(ids)}))

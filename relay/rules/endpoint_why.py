@@ -12,7 +12,8 @@ class EndpointCondition:
     """What decides whether an endpoint gets requests.
 
     It is not `sealed` while a change made in SQL waits for a replica. `first_run_at` is the earliest due time of its
-    pending jobs, and `blocking_job` the first dead job that blocks its entity.
+    pending jobs, and `blocking_job` the first dead job that blocks its entity. A disabled endpoint still gets new jobs
+    until `collects_until`.
     """
 
     state: EndpointState
@@ -28,6 +29,7 @@ class EndpointCondition:
     first_run_at: datetime | None
     blocking_job: int | None
     now: datetime
+    collects_until: datetime | None = None
 
 
 def next_try_at(endpoint: EndpointCondition) -> datetime | None:
@@ -46,7 +48,9 @@ def obstacle(endpoint: EndpointCondition) -> str | None:
     if endpoint.state == "disabled":
         who = " by the operator" if endpoint.state_by == "operator" else ""
         until = "the operator enables it" if who else "it is enabled"
-        return f"was disabled{who} at {since}{reason}; it gets no new jobs, and its jobs wait until {until}"
+        collects = endpoint.collects_until is not None and endpoint.collects_until > endpoint.now
+        gets = f"collects new jobs until {instant(endpoint.collects_until)}" if collects else "gets no new jobs"
+        return f"was disabled{who} at {since}{reason}; it {gets}, and its jobs wait until {until}"
     if not endpoint.sealed:
         return "waits for a replica to encrypt its settings"
     if endpoint.fault:

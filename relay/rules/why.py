@@ -62,13 +62,22 @@ class FailedAttempt:
 
 
 @dataclass(frozen=True, slots=True)
+class DisabledEndpoint:
+    """An endpoint that did not get a job of its tenant, because it was disabled."""
+
+    name: str
+    origin: str
+
+
+@dataclass(frozen=True, slots=True)
 class JobState:
     """A row of `outbox.job`, with everything that decides when the job is sent.
 
     `ahead` counts the due jobs of the same destination and priority that are claimed first. `holder` is the job that
     holds the lane, which can be this one; None for a job in no lane. `failures` are in the order they happened. A
     delivered job has the HTTP status of the `answer` and the duration of the attempt. `discard_reason` is the rule that
-    has discarded it. No rule applies to a `revived` job, which was replayed or redriven.
+    has discarded it. No rule applies to a `revived` job, which was replayed or redriven. The endpoints in `missed_by`
+    subscribe to its topic, but were disabled at its INSERT.
     """
 
     id: int
@@ -107,6 +116,7 @@ class JobState:
     superseded_by: int | None = None
     revived: bool = False
     tenant: str | None = None
+    missed_by: Sequence[DisabledEndpoint] = ()
 
 
 def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -116,7 +126,7 @@ def why(job: JobState, *, budget: int | None, condition: Condition | None, repli
     is what the live replicas know of the destination, None if no replica is connected. `replicas` is the
     number of live ones, with and without the destination.
     """
-    return _situation(job, budget, condition, replicas) + _expired_leases(job.failures)
+    return _situation(job, budget, condition, replicas) + _expired_leases(job.failures) + _missed(job)
 
 
 def why_of_endpoint(job: JobState, endpoint: EndpointCondition | None, *, budget: int | None, replicas: int) -> str:
@@ -130,7 +140,7 @@ def why_of_endpoint(job: JobState, endpoint: EndpointCondition | None, *, budget
         place = f"endpoint {job.destination} {phrase}; {place}"
     elif sendable:
         place += f"; {_for_slot(job) if replicas else obstacle(None)}"
-    return place + _expired_leases(job.failures)
+    return place + _expired_leases(job.failures) + _missed(job)
 
 
 def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -157,9 +167,21 @@ def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
     return f"; {counted(number, 'lease')} expired without a recorded outcome" if number else ""
 
 
+def _missed(job: JobState) -> str:
+    if job.discard_reason == "no subscriber" or not job.missed_by:
+        return ""
+    return f"; {_were_disabled(job.missed_by)}, and got no copy"
+
+
+def _were_disabled(endpoints: Sequence[DisabledEndpoint]) -> str:
+    names = " and ".join(f"{each.name} ({each.origin})" for each in endpoints)
+    return f"endpoint {names} was disabled" if len(endpoints) == 1 else f"endpoints {names} were disabled"
+
+
 def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
     if reason == "no subscriber":
-        return f"discarded at {instant(job.finished_at)}: no subscriber, as no endpoint of its tenant wanted it"
+        cause = _were_disabled(job.missed_by) if job.missed_by else "no endpoint of its tenant wanted it"
+        return f"discarded at {instant(job.finished_at)}: no subscriber, as {cause}"
     if reason == "endpoint deleted":
         return f"discarded at {instant(job.finished_at)}, since its endpoint was deleted"
     if reason == "forbidden":

@@ -65,8 +65,8 @@ def locks(some: Sequence[Migration]) -> list[bytes]:
     tables, exclusive = tables_to_lock(some)
     if not tables:
         return []
-    # Producers read outbox.destination inside their INSERT, so they must be kept out of outbox.job first.
-    if "destination" in exclusive:
+    # Producers read these tables inside their INSERT, so they must be kept out of outbox.job first.
+    if exclusive & {"destination", "endpoint"}:
         tables.add("job")
     named = _NAME_TABLES.format(",".join(sorted(tables)), ",".join(sorted(exclusive)))
     return [named.as_bytes(), SQL["lock_tables"]]

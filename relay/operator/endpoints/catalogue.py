@@ -57,6 +57,7 @@ async def sync_catalogue(database: Database, policy: EndpointPolicy, *, generati
         "enabled": policy.enabled,
         "max_per_tenant": policy.max_per_tenant,
         "insecure_http": policy.insecure_http,
+        "collect_disabled_s": float(policy.collect_disabled_s),
         "topics": as_jsonb(wanted),
         "generation": generation,
         "actor": actor,

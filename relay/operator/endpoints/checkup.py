@@ -36,7 +36,7 @@ async def _catalogue(database: Database, policy: EndpointPolicy, setting: Sequen
         return "fault", f"`relay sync` would refuse: {sentence}"
     if not setting:
         return "warning", "not in the database yet; run `relay sync`"
-    names = ("enabled", "max_per_tenant", "insecure_http")
+    names = ("enabled", "max_per_tenant", "insecure_http", "collect_disabled_s")
     differences = [name for name in names if getattr(setting[0], name) != getattr(policy, name)]
     differences += sorted({f"topic {each.name}" for each in {*policy.topics} ^ {*await catalogue.topics(database)}})
     if differences:

@@ -26,7 +26,8 @@ class Endpoint:
     `url` and `header_names` are null if they are withheld or cannot be decrypted; `origin` is no secret. No jobs were
     copied for it between `missed_from` and `missed_until`. `waiting` and `dead` count jobs up to 1,000. `blocking_job`
     is the first dead job that blocks its entity. `filter` is null if the stored one is invalid. `filter_text` has it
-    as JSON text in either case, for clients whose parser rounds numbers.
+    as JSON text in either case, for clients whose parser rounds numbers. If the relay has disabled it, it still gets
+    new jobs until `collects_until`.
     """
 
     name: str
@@ -54,6 +55,7 @@ class Endpoint:
     dead: int
     blocking_job: int | None
     next_try_at: datetime | None
+    collects_until: datetime | None
     why: str
 
 

@@ -82,6 +82,27 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
     assert await value(connection, "SELECT count(*) FROM outbox.destination") == 0
 
 
+async def test_an_endpoint_that_collects_misses_nothing_after_a_410(installation, connection, receiver):
+    await enable(installation, {"collect_disabled_s": 3600})
+    await connection.execute(SUBSCRIBE)
+    name = await add(connection, "acme", receiver.url())
+    await insert(connection, "acme", 0, "order-1")
+    receiver.answer = status(410)
+    await installation.start()
+    await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
+    collected = await insert(connection, "acme", 1, "order-1")
+    [(_, event)] = await rows(connection, EVENTS)
+    assert await value(connection, "SELECT collects_until = %s FROM outbox.endpoint", event["data"]["collects_until"])
+
+    receiver.answer = accept
+    await set_state(connection, "acme", name, "active")
+
+    await ends(connection, collected, "done")
+    assert [each.status for each in receiver.arrivals] == [410, 204, 204]
+    assert numbers(receiver.arrivals) == [0, 0, 1]
+    assert await rows(connection, "SELECT missed_from, collects_until FROM outbox.endpoint") == [(None, None)]
+
+
 async def test_the_application_hears_of_failure_disabling_and_recovery(installation, connection, receiver):
     await enable(installation, {"failing_after_s": 0.1, "disable_after_s": 0.6, "probe_cap_s": 0.05})
     await connection.execute(SUBSCRIBE)

@@ -42,6 +42,7 @@ def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
     ("section", "expected"),
     [
         ({"keys": []}, "endpoints.keys: no key"),
+        ({"collect_disabled_s": 61, "discard_after_s": 60}, "or the collected jobs would expire"),
         ({"keys": [{"env": "UNSET"}]}, "UNSET"),
         ({"topics": {}}, "endpoints.topics: no topic"),
         ({"topics": {"relay.job.dead": {}}}, "does not begin with relay."),

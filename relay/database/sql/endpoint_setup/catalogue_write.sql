@@ -11,12 +11,15 @@ wanted AS MATERIALIZED (
     SELECT w.* FROM jsonb_to_recordset(%(topics)s) AS w (name text, description text, example text, patterns text[])
 ),
 setting AS (
-    INSERT INTO outbox.endpoint_setting (enabled, max_per_tenant, insecure_http, generation)
-    SELECT %(enabled)s::boolean, %(max_per_tenant)s::integer, %(insecure_http)s::boolean, %(generation)s::bigint FROM newest
+    INSERT INTO outbox.endpoint_setting (enabled, max_per_tenant, insecure_http, collect_disabled_s, generation)
+    SELECT %(enabled)s::boolean, %(max_per_tenant)s::integer, %(insecure_http)s::boolean, %(collect_disabled_s)s::float8,
+           %(generation)s::bigint
+      FROM newest
         ON CONFLICT (latest) DO UPDATE
            SET enabled = excluded.enabled, max_per_tenant = excluded.max_per_tenant,
-               insecure_http = excluded.insecure_http, generation = excluded.generation
-    RETURNING enabled, max_per_tenant, insecure_http
+               insecure_http = excluded.insecure_http, collect_disabled_s = excluded.collect_disabled_s,
+               generation = excluded.generation
+    RETURNING enabled, max_per_tenant, insecure_http, collect_disabled_s
 ),
 written AS (
     INSERT INTO outbox.topic AS t (name, description, example, patterns, routed)
@@ -39,5 +42,6 @@ SELECT %(actor)s::text, 'catalogue',
  WHERE EXISTS (SELECT FROM written) OR EXISTS (SELECT FROM removed)
     OR NOT EXISTS (SELECT
                      FROM outbox.endpoint_setting b
-                    WHERE (b.enabled, b.max_per_tenant, b.insecure_http) = (s.enabled, s.max_per_tenant, s.insecure_http))
+                    WHERE (b.enabled, b.max_per_tenant, b.insecure_http, b.collect_disabled_s)
+                          = (s.enabled, s.max_per_tenant, s.insecure_http, s.collect_disabled_s))
 RETURNING id

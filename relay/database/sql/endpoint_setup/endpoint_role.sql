@@ -15,7 +15,8 @@ BEGIN
     GRANT EXECUTE ON FUNCTION outbox.add_endpoint, outbox.change_endpoint, outbox.delete_endpoint TO outbox_endpoints;
     GRANT SELECT (name, description, example) ON outbox.topic TO outbox_endpoints;
     GRANT SELECT (name, tenant, idempotency_key, created_at, description, topics, filter, on_dead, origin, fault, state,
-                  state_since, state_by, state_why, missed_from, missed_until, failing_since, failing_why, probe_at)
+                  state_since, state_by, state_why, missed_from, missed_until, failing_since, failing_why, probe_at,
+                  collects_until)
        ON outbox.endpoint TO outbox_endpoints;
 END
 $$

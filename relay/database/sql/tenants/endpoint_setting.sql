@@ -2,4 +2,4 @@
 --
 -- locks   none.
 -- index   endpoint_setting_pkey.
-SELECT s.enabled, s.max_per_tenant, s.insecure_http FROM outbox.endpoint_setting s
+SELECT s.enabled, s.max_per_tenant, s.insecure_http, s.collect_disabled_s FROM outbox.endpoint_setting s

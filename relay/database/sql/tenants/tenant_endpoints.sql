@@ -7,7 +7,7 @@
 -- index   endpoint_slot; job_due, job_lane, job_dead, job_standing.
 -- order   oldest first.
 SELECT e.name, e.tenant, e.origin, e.description, e.topics, e.filter::text, e.on_dead, e.idempotency_key, e.created_at,
-       e.state, e.state_since, e.state_by, e.state_why, e.missed_from, e.missed_until,
+       e.state, e.state_since, e.state_by, e.state_why, e.missed_from, e.missed_until, e.collects_until,
        e.key_id, e.sealed AS ciphertext, e.unsealed IS NULL AS sealed, e.fault,
        e.failing_since, e.failing_why, e.probing, e.probe_at, outbox.first_run_at(e.name) AS first_run_at, now() AS now,
        least(%(cap)s, greatest(due.jobs, due.unordered + lanes.jobs)) AS waiting,

@@ -1,0 +1,19 @@
+-- For each of these jobs, the endpoints of its tenant that subscribe to its topic, but were disabled at its INSERT and so
+-- did not get it. An endpoint remembers only the current and the last such period.
+--
+-- locks   none.
+-- index   job_pkey; topic_pkey; endpoint_slot.
+-- order   job, then slot.
+SELECT j.id, e.name, e.origin
+  FROM unnest(%(ids)s::bigint[]) AS i (id)
+  JOIN outbox.job j ON j.id = i.id
+  JOIN outbox.topic t ON t.name = j.topic
+ CROSS JOIN LATERAL (
+       SELECT k.name, k.origin, k.slot
+         FROM outbox.endpoint k
+        WHERE k.tenant = j.tenant AND k.topics && t.patterns AND k.name IS DISTINCT FROM j.destination
+          AND (j.created_at BETWEEN k.missed_from AND k.missed_until
+               OR (k.state = 'disabled' AND j.created_at >= coalesce(k.collects_until, k.state_since)))
+       OFFSET 0
+       ) e
+ ORDER BY j.id, e.slot
