@@ -24,7 +24,7 @@ CASES: dict[str, Parameters] = {
     "tenant_jobs_by_id": IDS,
     "tenant_jobs_delete": IDS,
     "tenant_jobs_forget": IDS,
-    "tenant_scan": {**SCAN, "after": 5_000},
+    "tenant_scan": {**SCAN, "after": 5_000, "erased_at": None},
     "endpoint_holders": {**SCAN, "name": NAME},
     "lane_front": {"name": NAME, "entity_key": "order-7", "most": 10},
     "endpoint_dead": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
