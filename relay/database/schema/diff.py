@@ -1,6 +1,7 @@
 """Finds the differences between a database's schema and what the migrations build."""
 
 import importlib.resources
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -8,6 +9,8 @@ from relay.database.connection.pool import Database
 
 # catalog.sql has only a hash of their definitions, which is not worth showing.
 _HASHED = frozenset({"function", "view"})
+# Only a database with objects that depend on a replaced function has such a function; see keep_function.sql.
+_FORWARDER = re.compile(r"\boutbox\.\w+_before_\d{4}\(")
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +46,9 @@ async def diff_schema(database: Database) -> list[Difference]:
 
 def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
     """Returns the differences between the rows of catalog.sql and catalog.txt."""
-    found = {(str(kind), str(name)): str(definition) for kind, name, definition in rows}
+    found = {
+        (str(kind), str(name)): str(definition) for kind, name, definition in rows if not _FORWARDER.search(str(name))
+    }
     wanted = _catalog()
     return [
         Difference(*key, wanted.get(key), found.get(key))

@@ -27,13 +27,14 @@ from relay.database.schema.upgrade import (
     CREATE_SCHEMA,
     CREATE_TABLE,
     NEEDS_FINITE_TIMES,
+    keep_dependents,
     locks,
     record,
     with_correction,
 )
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
-from relay.rules.text import counted
+from relay.rules.text import counted, escaped
 
 _LOCK_TIMEOUT_S = 3
 _CONNECT_TIMEOUT_S = 5
@@ -174,7 +175,8 @@ async def _apply(
                     # Recorded first: the primary key stops a second process even if the advisory lock was lost.
                     await connection.execute(record(migration))
                     # In one message, so that the time for which tables are locked includes only one more round trip.
-                    await connection.execute(b";\n".join([*locks(files), *(each.sql for each in files)]))
+                    statements = [*locks(files), *keep_dependents(migration), *(each.sql for each in files)]
+                    await connection.execute(b";\n".join(statements))
             else:
                 # Such a file can be run again: it drops a half-built index before it builds one.
                 for statement in migration.sql.split(b";\n"):
@@ -183,6 +185,12 @@ async def _apply(
                 await connection.execute(record(migration))
         except (errors.LockNotAvailable, errors.DeadlockDetected):
             await asyncio.sleep(random.uniform(0.5, 1.5))
+        except errors.DependentObjectsStillExist as error:
+            dependents = "; ".join((error.diag.message_detail or str(error)).splitlines())
+            raise SchemaError(
+                f"{migration.name}: {escaped(dependents)}, which this migration drops; "
+                "drop or change what depends on it, and run `relay migrate` again"
+            ) from error
         except errors.Error as error:
             if connection.broken:
                 raise DatabaseUnavailableError(f"the connection was lost during {migration.name}: {error}") from error

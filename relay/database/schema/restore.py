@@ -40,7 +40,9 @@ async def restore_grants(connection: AsyncConnection, tell: Callable[[str], None
     if not any(_is_missing_grant(each) for each in await _differences(connection)):
         return bool(found.missing_roles)
     refuse_user(found)
-    await connection.execute(SQL["grants"])
+    async with connection.transaction():
+        await connection.execute(SQL["grants"])
+        await connection.execute(SQL["forwarder_grants"])
     tell("restored the grants of schema outbox")
     return True
 

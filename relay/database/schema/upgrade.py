@@ -30,11 +30,14 @@ NEEDS_FINITE_TIMES = "0011_times"
 # So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
 # it runs again in its own turn.
 _CORRECTED_BY = {"0021_events": "0033_event_topics"}
+#: The migrations that drop a documented function to create it with more parameters. keep_function.sql runs before each.
+REPLACED_FUNCTIONS = {"0042_discard_rules": "enqueue_ordered", "0043_endpoints": "enqueue_ordered"}
 
 _RECORD = sql.SQL(
     "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
 )
 _NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}")
+_NAME_FUNCTION = sql.SQL("SET LOCAL outbox.function = {}; SET LOCAL outbox.forwarder = {}")
 # The statements that close a table to writers, and those that close it to readers too. A test compares what they find
 # with pg_locks, for each migration.
 _CLOSES_TO_WRITERS = re.compile(
@@ -72,6 +75,15 @@ def locks(some: Sequence[Migration]) -> list[bytes]:
     return [named.as_bytes(), SQL["lock_tables"]]
 
 
+def keep_dependents(migration: Migration) -> list[bytes]:
+    """Returns the statements that let a user's objects outlast the function that this migration drops, if any."""
+    function = REPLACED_FUNCTIONS.get(migration.name)
+    if function is None:
+        return []
+    named = _NAME_FUNCTION.format(function, f"{function}_before_{migration.version:04}")
+    return [named.as_bytes(), SQL["keep_function"]]
+
+
 def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[Migration]:
     """Returns the migrations whose files run in the transaction of `migration`, on the way to `wanted`."""
     return [migration, *(each for each in wanted if each.name == _CORRECTED_BY.get(migration.name))]
@@ -93,5 +105,7 @@ def script(after: int = 0) -> str:
         parts.append(record(migration).as_bytes() + b";")
         if after and migration.name == NEEDS_FINITE_TIMES:
             parts.append(SQL["finite_times"].strip() + b";")
+        if after:
+            parts += [each.strip() + b";" for each in keep_dependents(migration)]
         parts.append(migration.sql.strip())
     return b"\n\n".join(parts).decode() + "\n"

@@ -1,5 +1,7 @@
 """The database of each release is migrated while that release's own replicas and three producers run.
 
+It also has a user's views, rules and functions, which depend on every documented function and column.
+
 make upgrade
 """
 
@@ -11,8 +13,11 @@ import psycopg
 import pytest
 from psycopg import sql
 
+from relay.database.connection.pool import Database
+from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
+from tests.integration.schema.dependents import assert_dependents_work, create_dependents
 from tests.integration.schema.rows import column, connected, rows, value
 from tests.release.upgrade.checkout import OLDER, installation_of
 from tests.stress.rollout.load import out_of_order
@@ -92,6 +97,7 @@ async def test_a_release_is_migrated_under_load(
         names = "SELECT attname FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0"
         columns = {table: await column(connection, names, f"outbox.{table}") for table in STORED}
         before = await stored_rows(connection, columns)
+        uses = await create_dependents(connection)
 
         assert (await old.command("sync")).code == 0
         replicas = await old.start_two()
@@ -111,6 +117,9 @@ async def test_a_release_is_migrated_under_load(
         await receiver.wait_for(2 * len(producers.committed))
         assert [await replica.stop() for replica in replicas] == [0, 0]
         assert await stored_rows(connection, columns) == before
+        await assert_dependents_work(connection, uses)
+    async with Database(new_database, name="check") as database:
+        assert await diff_schema(database) == []
 
     for name in ("billing", "search"):
         arrivals = [each for each in receiver.arrivals if each.path == f"/{name}"]

@@ -1,0 +1,16 @@
+-- Lets everybody execute the forwarders of keep_function.sql again, after grants.sql has revoked that for all functions.
+--
+-- locks   none that anybody waits for.
+DO $$
+DECLARE
+    forwarder regprocedure;
+BEGIN
+    FOR forwarder IN
+        SELECT p.oid
+          FROM pg_proc p
+         WHERE p.pronamespace = 'outbox'::regnamespace AND p.proname ~ '_before_[0-9]{4}$' AND NOT p.prosecdef
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO PUBLIC', forwarder);
+    END LOOP;
+END
+$$

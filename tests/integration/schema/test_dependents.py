@@ -1,0 +1,129 @@
+"""A user's views, rules and functions that depend on the schema survive every migration."""
+
+import re
+
+import pytest
+from psycopg import errors
+
+from relay.database.connection.pool import Database
+from relay.database.schema import upgrade as steps
+from relay.database.schema.diff import diff_schema
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.errors import SchemaError
+from tests.integration.schema.dependents import CALLS, TABLES, USER, assert_dependents_work, create_dependents
+from tests.integration.schema.restored import program, restore
+from tests.integration.schema.rows import column, connected, rows, value
+from tests.integration.schema.steps import following
+from tests.integration.schema.test_migrate_locks import both_ways, with_another_tool, with_the_command
+from tests.support.pages import ROOT
+
+ANNOUNCE = """
+CREATE FUNCTION announce(id bigint) RETURNS bigint LANGUAGE sql
+RETURN outbox.enqueue_ordered('order.paid', 'o' || id, '{}', 'shop')
+"""
+# What a dependent object binds to: a function's oid, or a column's place and type.
+DOCUMENTED = """
+SELECT proname::text, oid::text FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace AND proname = ANY (%s)
+ UNION ALL
+SELECT c.relname || '.' || a.attname, concat_ws(' ', c.oid, a.attnum, a.atttypid, a.atttypmod)
+  FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+ WHERE c.relnamespace = 'outbox'::regnamespace AND c.relname = ANY (%s)
+"""
+
+
+async def differences(dsn):
+    async with Database(dsn, name="check") as database:
+        return await diff_schema(database)
+
+
+@pytest.fixture
+async def announcing(new_database):
+    """A database whose function `announce` is older than both migrations that replace what it calls."""
+    await migrate(new_database, migrations()[:41])
+    async with connected(new_database) as connection:
+        await connection.execute(ANNOUNCE)
+    return new_database
+
+
+# An earlier version's `relay migrate` stopped at 41 or 42 if the database had such objects.
+@pytest.mark.parametrize(
+    ("schema", "upgrade"),
+    [(9, with_another_tool), (41, with_the_command), (42, with_the_command), (42, with_another_tool)],
+)
+async def test_dependent_objects_keep_working_and_the_schema_has_no_difference(new_database, schema, upgrade):
+    await migrate(new_database, migrations()[:schema])
+    async with connected(new_database) as connection:
+        uses = await create_dependents(connection)
+        await upgrade(new_database)
+        await assert_dependents_work(connection, uses)
+    assert await differences(new_database) == []
+
+
+async def test_objects_on_todays_schema_work(copy):
+    async with connected(copy) as connection:
+        await assert_dependents_work(connection, await create_dependents(connection))
+
+
+async def test_no_migration_drops_a_documented_object_unless_a_step_keeps_it(new_database):
+    await migrate(new_database, migrations()[:1])
+    dropped = []
+    async with connected(new_database) as connection:
+        for migration in migrations()[1:]:
+            before = set(await rows(connection, DOCUMENTED, list(CALLS), list(TABLES)))
+            for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
+                await connection.execute(statement)
+            after = set(await rows(connection, DOCUMENTED, list(CALLS), list(TABLES)))
+            dropped += [(migration.name, name) for name, _ in before - after]
+    assert dropped == list(steps.REPLACED_FUNCTIONS.items())
+
+
+async def test_every_function_that_a_page_calls_has_dependents(connection):
+    pages = "".join(page.read_text() for page in ROOT.glob("docs/**/*.md") if page.parent.name != "design")
+    functions = await column(connection, "SELECT proname FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace")
+    assert set(re.findall(r"\boutbox\.(\w+)\(", pages)) & set(functions) == set(CALLS)
+
+
+@both_ways
+async def test_an_object_may_be_used_by_exactly_those_who_may_call_todays_function(announcing, upgrade):
+    await upgrade(announcing)
+    async with connected(announcing) as connection:
+        await connection.execute("GRANT USAGE ON SCHEMA outbox TO pg_monitor")
+        await connection.execute("GRANT SELECT, INSERT ON outbox.job TO pg_monitor; SET ROLE pg_monitor")
+        with pytest.raises(errors.InsufficientPrivilege, match=r"function enqueue_ordered\b"):
+            await connection.execute("SELECT announce(1)")
+        await connection.execute("RESET ROLE; GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO pg_monitor")
+        await connection.execute("SET ROLE pg_monitor; SELECT announce(2)")
+        assert await column(connection, "SELECT entity_key FROM outbox.job") == ["o2"]
+
+
+async def test_an_owner_without_superuser_migrates_under_the_objects_of_another_user(new_database):
+    name = new_database.rpartition("/")[2]
+    owner = new_database.replace("postgres@", f"owner_of_{name}@")
+    async with connected(new_database) as connection:
+        await connection.execute(f"CREATE ROLE owner_of_{name} LOGIN".encode())
+        await connection.execute(f"ALTER DATABASE {name} OWNER TO owner_of_{name}".encode())
+        await migrate(owner, migrations()[:41])
+        uses = await create_dependents(connection)
+        await migrate(owner)
+        await assert_dependents_work(connection, uses)
+        assert not await value(connection, "SELECT pg_has_role(%s, %s, 'MEMBER')", f"owner_of_{name}", USER)
+
+
+async def test_an_object_works_after_a_restore_without_privileges(announcing, postgres, tmp_path):
+    await migrate(announcing)
+    program(postgres, "pg_dump", "--format=custom", "--no-privileges", f"--file={tmp_path / 'dump'}", announcing)
+    restored = postgres.create_database(f"{announcing.rpartition('/')[2]}_restored")
+    restore(postgres, tmp_path / "dump", restored)
+    await migrate(restored)
+    async with connected(restored) as connection:
+        await connection.execute("SET ROLE outbox_producer")
+        assert await value(connection, "SELECT announce(1)") == 1
+    assert await differences(restored) == []
+
+
+async def test_a_migration_names_the_object_that_depends_on_something_internal(copy):
+    async with connected(copy) as connection:
+        await connection.execute("CREATE VIEW public.mine AS SELECT outbox.is_event_topic('a')")
+    with pytest.raises(SchemaError, match=r"view public\.mine depends on function .* `relay migrate` again"):
+        await migrate(copy, following("DROP FUNCTION outbox.is_event_topic;"))
