@@ -4,6 +4,7 @@ The `yaml_` modules read the file, `environment` overrides its keys, `secrets` r
 `settings` validates the result with `sections` and `value_types`, `cross_checks` compares keys with each other, and
 `resolve` makes the plain values that the rest of the relay uses. After a reload, `changes` lists what is different.
 `warnings`, `invisible` and `library_files` find the likely mistakes that validation does not.
+`shared_variables` keeps a setting from taking over a variable that the file refers to.
 
 Only this package reads environment variables, except those of OpenTelemetry.
 """
@@ -23,9 +24,10 @@ from relay.config.errors import KeyProblem, Origin, problems_of
 from relay.config.invisible import invisible_characters
 from relay.config.library_files import database_file_faults
 from relay.config.resolve import resolve_destination
-from relay.config.secrets import References
+from relay.config.secrets import References, variables_in
 from relay.config.sections import Section
 from relay.config.settings import Settings
+from relay.config.shared_variables import only_referred, shared_warnings
 from relay.config.warnings import warnings
 from relay.errors import ConfigError
 from relay.model.destination import Destination
@@ -76,12 +78,17 @@ def renewed(settings: Settings, destinations: Iterable[Destination]) -> tuple[De
 
 
 def _read(content: Mapping[str, Any], origin: Origin, environ: Mapping[str, str]) -> Settings:
-    environment, references = Environment(Settings, environ), References(environ)
+    every = Environment(Settings, environ)
+    withheld = only_referred(content, every.overriding, every())
+    environment = Environment(Settings, {name: value for name, value in environ.items() if name not in withheld})
+    references = References(environ)
     raw = references.resolve(environment.override(content))
     origin = replace(origin, content=content, variables=environment.overriding, mounted=references.files)
+    origin = replace(origin, warnings=(*origin.warnings, *shared_warnings(content, every.overriding, withheld)))
     if problems := list(environment.problems()):
         raise origin.error(problems)
-    if faults := list(unknown(environ, {FILE_VARIABLE, *variables(Settings), *references.variables})):
+    referred = references.variables | {name for _, name in variables_in(content)}
+    if faults := list(unknown(environ, {FILE_VARIABLE, *variables(Settings), *referred})):
         raise ConfigError("\n".join(faults))
     settings = _validated(raw, origin)
     return settings.without([*_unreadable(settings), *conflicts(settings)])

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -81,8 +81,7 @@ class References:
             return [self.resolve(item, (*path, index)) for index, item in enumerate(value)]
         if not isinstance(value, dict):
             return value
-        # Below `headers`, `env` and `file` are header names.
-        if len(value) == 1 and path[-1:] != ("headers",):
+        if _may_be_reference(value, path):
             match value:
                 case {"env": str(name)}:
                     self.variables.add(name)
@@ -92,6 +91,21 @@ class References:
                     self.files.setdefault(name, secret.get_secret_value())
                     return secret
         return {key: self.resolve(item, (*path, key)) for key, item in value.items()}
+
+
+def variables_in(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
+    """Yield the path and the name of each `{env: NAME}` in `value`. Reads nothing."""
+    match value:
+        case {"env": str(name)} if _may_be_reference(value, path):
+            yield path, name
+        case dict() | list():
+            for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+                yield from variables_in(item, (*path, key))
+
+
+def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
+    # Below `headers`, `env` and `file` are header names.
+    return len(value) == 1 and path[-1:] != ("headers",)
 
 
 def from_option(text: str) -> Secret:

@@ -27,6 +27,10 @@ be in quotes.
 Unknown keys, duplicate keys and unknown `RELAY_` variables are errors, except variables that the file refers to and
 those that Kubernetes sets for a Service.
 
+A new setting never takes over a variable that the file refers to. Still, give your own variables names without
+`RELAY_`; [the rule for such a name](../stability.md#variables-with-the-name-of-a-setting) has exceptions for older
+settings.
+
 A running replica reloads the file when it changes, or when the content of a file that it names changes. It applies all
 changes or, if there is an error, none. Even then it keeps reading the secrets of the configuration in use, since other
 programs may renew them. Changes of `database`, `endpoints`, `portal`, `replica`, `tracing` and `web`, and of

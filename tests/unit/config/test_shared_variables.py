@@ -1,0 +1,107 @@
+"""A variable that the configuration refers to, and that also has the name of a setting's variable."""
+
+import re
+
+import pytest
+
+from relay.config import Settings, warnings
+from relay.config.environment import variables
+from relay.config.released_keys import ADDED
+from relay.config.shared_variables import only_referred
+from tests.release.upgrade.surfaces.lists import FOLDER, read
+from tests.support.endpoints import KEY
+from tests.unit.config.conftest import Load
+
+URL = "https://portal.example/hooks"
+ENDPOINTS = "endpoints: {keys: [{env: KEY}], topics: {order.paid: {}}}\n"
+
+
+def with_header(variable: str, more: str = "") -> str:
+    return f"destinations: {{a: {{url: '{URL}', signed: false, headers: {{X: {{env: {variable}}}}}{more}}}}}\n"
+
+
+def header(settings: Settings) -> str:
+    [destination] = settings.resolved_destinations()
+    return dict(destination.headers)["X"]
+
+
+def test_a_destination_keeps_the_variable_of_its_url(loaded: Load):
+    settings = loaded("destinations: {portal: {url: {env: RELAY_PORTAL_URL}, signed: false}}", RELAY_PORTAL_URL=URL)
+    assert [each.url for each in settings.resolved_destinations()] == [URL]
+    assert settings.resolved_portal() is None
+    [warning] = warnings(settings)
+    assert warning == (
+        "RELAY_PORTAL_URL does not set portal.url, because destinations.portal.url refers to it; "
+        "give the variable of that reference another name"
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "path"), [(name, path) for name, path in variables(Settings).items() if ".".join(path) not in ADDED[0]]
+)
+def test_no_setting_after_the_first_release_takes_over_a_variable(loaded: Load, name, path):
+    settings = loaded(with_header(name), **{name: "mine"})
+    assert header(settings) == "mine"
+    assert path not in settings.origin.variables
+
+
+def test_a_future_setting_takes_over_no_variable_whatever_else_is_set():
+    content = {"endpoints": {}, "portal": {"name": {"env": "RELAY_PORTAL_FUTURE"}, "future": 1}}
+    assert only_referred(content, {("portal", "future"): "RELAY_PORTAL_FUTURE"}, {}) == {"RELAY_PORTAL_FUTURE"}
+
+
+def test_a_reference_in_another_variable_keeps_its_variable(loaded: Load):
+    text = f"destinations: {{a: {{url: '{URL}', signed: false}}}}"
+    settings = loaded(text, RELAY_DEFAULTS_HEADERS='{"X": {"env": "RELAY_PORTAL_NAME"}}', RELAY_PORTAL_NAME="mine")
+    assert (header(settings), settings.resolved_portal()) == ("mine", None)
+
+
+def test_a_variable_of_the_first_release_serves_both(loaded: Load):
+    settings = loaded(with_header("RELAY_REPLICA_NAME"), RELAY_REPLICA_NAME="one")
+    assert (header(settings), settings.replica.name, warnings(settings)) == ("one", "one", [])
+
+
+@pytest.mark.parametrize(
+    ("more", "rest", "environ"),
+    [
+        (", latest_only: [a]", "", {}),
+        ("", "replica: {connection_budget: 100}", {}),
+        ("", ENDPOINTS, {"KEY": KEY}),
+        ("", "", {"RELAY_REPLICA_CONNECTION_BUDGET": "100"}),
+    ],
+)
+def test_a_variable_serves_both_where_no_release_before_its_setting_accepts_the_rest(loaded: Load, more, rest, environ):
+    settings = loaded(with_header("RELAY_DEFAULTS_MAX_AGE_S", more) + rest, RELAY_DEFAULTS_MAX_AGE_S="600", **environ)
+    assert (header(settings), settings.defaults.max_age_s) == ("600", 600)
+    assert warnings(settings)[0].startswith("RELAY_DEFAULTS_MAX_AGE_S sets defaults.max_age_s, and destinations.a.")
+
+
+def test_a_key_that_is_older_than_the_setting_changes_nothing(loaded: Load):
+    text = with_header("RELAY_DEFAULTS_MAX_AGE_S") + "replica: {idle_poll_s: 9}"
+    assert loaded(text, RELAY_DEFAULTS_MAX_AGE_S="600").defaults.max_age_s is None
+
+
+def test_a_key_may_refer_to_its_own_variable(loaded: Load):
+    text = with_header("S") + "replica: {connection_budget: {env: RELAY_REPLICA_CONNECTION_BUDGET}}"
+    settings = loaded(text, RELAY_REPLICA_CONNECTION_BUDGET="100")
+    assert (settings.replica.connection_budget, warnings(settings)) == (100, [])
+
+
+def test_an_item_of_a_list_may_refer_to_the_variable_of_the_list(loaded: Load):
+    settings = loaded(with_header("S") + ENDPOINTS.replace("KEY", "RELAY_ENDPOINTS_KEYS"), RELAY_ENDPOINTS_KEYS=KEY)
+    assert settings.resolved_endpoints() is not None
+    assert warnings(settings) == []
+
+
+def test_the_variable_of_an_overridden_reference_is_not_unknown(loaded: Load):
+    assert loaded("database: {dsn: {env: RELAY_MY_DSN}}", RELAY_MY_DSN="host=other").database.dsn
+
+
+def test_the_keys_of_each_release_are_those_of_its_recorded_list():
+    known: set[str] = set()
+    for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), ADDED, strict=True):
+        entries = "\n".join(read(FOLDER / f"{commit}.txt").entries).replace("destinations.*", "destinations")
+        known |= added
+        assert known == {
+            key for pair in re.findall(r"^setting ((\w+)(?:\.\w+)?)", entries, re.MULTILINE) for key in pair
+        }
