@@ -1,4 +1,4 @@
-"""Runs Debian's pgbouncer in transaction mode in front of a test's database."""
+"""Runs Debian's pgbouncer in front of a test's database, by default in transaction mode."""
 
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -14,7 +14,7 @@ PROGRAM = Path("/usr/sbin/pgbouncer")
 
 
 @contextmanager
-def pgbouncer(sandbox: Sandbox, dsn: str, users: Sequence[str] = ()) -> Iterator[str]:
+def pgbouncer(sandbox: Sandbox, dsn: str, users: Sequence[str] = (), mode: str = "transaction") -> Iterator[str]:
     """Yields a DSN for `dsn` through the pooler, which accepts the user postgres and `users`."""
     server_dsn = psycopg.conninfo.conninfo_to_dict(dsn)
     port = free_port()
@@ -23,7 +23,7 @@ def pgbouncer(sandbox: Sandbox, dsn: str, users: Sequence[str] = ()) -> Iterator
     settings.write_text(
         f"[databases]\npooled = host={server_dsn['host']} port={server_dsn['port']} dbname={server_dsn['dbname']}\n"
         f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
-        f"auth_type = trust\nauth_file = {auth_file}\npool_mode = transaction\n"
+        f"auth_type = trust\nauth_file = {auth_file}\npool_mode = {mode}\n"
         # Reconnect to a restarted database after 1 s instead of 15 s.
         "server_login_retry = 1\nmax_client_conn = 200\n"
     )

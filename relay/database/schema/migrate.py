@@ -66,8 +66,8 @@ async def migrate(
     wanted = migrations() if wanted is None else wanted
     connect = functools.partial(_connect, dsn)
     async with await connect() as guard, await connect() as worker:
-        ours = (guard.info.backend_pid, worker.info.backend_pid)
-        async with blockers_reported(tell, connect, pid=worker.info.backend_pid, ours=ours):
+        guard_pid, worker_pid = await _pid(guard), await _pid(worker)
+        async with blockers_reported(tell, connect, pid=worker_pid, ours=(guard_pid, worker_pid)):
             while True:
                 # A new transaction for each try, since CREATE INDEX CONCURRENTLY waits for every older one.
                 async with guard.transaction():
@@ -75,6 +75,12 @@ async def migrate(
                     if is_locked:
                         return await _upgrade(worker, wanted, tell, endpoints=endpoints)
                 await asyncio.sleep(random.uniform(0.05, 0.15))
+
+
+async def _pid(connection: AsyncConnection) -> int:
+    """Asks the server for the session's process id. Proxies such as Neon's and Supavisor give libpq a made-up one."""
+    [(pid, _)] = await (await connection.execute(SQL["session"])).fetchall()
+    return int(pid)
 
 
 async def _upgrade(
@@ -185,22 +191,23 @@ async def _apply(
                 await connection.execute(record(migration))
         except (errors.LockNotAvailable, errors.DeadlockDetected):
             await asyncio.sleep(random.uniform(0.5, 1.5))
-        except errors.DependentObjectsStillExist as error:
-            dependents = "; ".join((error.diag.message_detail or str(error)).splitlines())
-            raise SchemaError(
-                f"{migration.name}: {escaped(dependents)}, which this migration drops; "
-                "drop or change what depends on it, and run `relay migrate` again"
-            ) from error
         except errors.Error as error:
             if connection.broken:
                 raise DatabaseUnavailableError(f"the connection was lost during {migration.name}: {error}") from error
-            raise SchemaError(f"{migration.name}: {error.diag.message_primary or error}".strip()) from error
+            raise SchemaError(f"{migration.name}: {_cause(error)}") from error
         else:
             return
     raise SchemaError(
         f"{migration.name}: a table stayed locked for {_LOCK_TRIES} tries of {_LOCK_TIMEOUT_S} s; "
         "end the transaction that holds it (pg_stat_activity) and run `relay migrate` again"
     )
+
+
+def _cause(error: errors.Error) -> str:
+    if isinstance(error, errors.DependentObjectsStillExist) and error.diag.message_detail:
+        dependents = escaped("; ".join(error.diag.message_detail.splitlines()))
+        return f"{dependents}, which this migration drops; change what depends on it, and run `relay migrate` again"
+    return (error.diag.message_primary or str(error)).strip()
 
 
 async def _make_times_finite(connection: AsyncConnection, tell: Callable[[str], None]) -> None:

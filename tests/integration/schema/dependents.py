@@ -77,7 +77,7 @@ def _on_function(name: str) -> Iterator[tuple[str, str]]:
 
 
 def _on_columns(table: str, columns: str) -> Iterator[tuple[str, str]]:
-    query = f"SELECT ROW({columns})::text FROM outbox.{table} LIMIT 1"
+    query = f"SELECT ROW({columns})::text FROM outbox.{table} LIMIT 1"  # noqa: S608
     for kind, (definition, use) in _KINDS.items():
         it = f"own.{table}_{kind}"
         yield definition.format(it=it, call=f"({query})"), use.format(it=it)

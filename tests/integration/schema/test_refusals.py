@@ -10,10 +10,12 @@ from psycopg.conninfo import make_conninfo
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.errors import DatabaseUnavailableError
+from relay.local.sandbox import Sandbox
 from tests.integration.schema.rows import Connection, connected, rows, value
-from tests.integration.schema.steps import NAMES
+from tests.integration.schema.steps import NAMES, following
 from tests.integration.schema.test_packaging import relay
 from tests.support.command import start_relay
+from tests.support.pooler import PROGRAM, pgbouncer
 from tests.support.postgres import Postgres
 
 NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
@@ -165,6 +167,21 @@ async def test_a_waiting_migration_reports_the_blocking_session(new_database: st
         code, rest, _ = await started.ended()
         assert code == 0
         assert NAMES[before] in rest
+
+
+@pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_named(copy: str, sandbox: Sandbox) -> None:
+    said: asyncio.Queue[str] = asyncio.Queue()
+    alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
+    with pgbouncer(sandbox, copy, mode="session") as proxied:
+        async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
+            await report.execute("TABLE outbox.job")
+            migrating = asyncio.create_task(migrate(proxied, alter, tell=said.put_nowait))
+            first = await said.get()
+            await report.rollback()
+            await migrating
+            assert first.startswith(f"waits for pid {report.info.backend_pid}, user postgres, application report")
+            assert "relay migrate" not in first
 
 
 async def test_a_waiting_migration_reports_another_migration(copy: str, tmp_path: Path) -> None:
