@@ -36,6 +36,8 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {persist-credentials: false}
+      # The checkout belongs to the runner's user, so git refuses it to the container's root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run packages install test
 
   demo:
@@ -75,4 +77,6 @@ jobs:
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {persist-credentials: false, fetch-depth: 0} # `make upgrade` installs earlier commits
+      # The checkout belongs to the runner's user, so git refuses it to the container's root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run

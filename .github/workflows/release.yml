@@ -38,12 +38,20 @@ jobs:
     needs: build
     runs-on: ubuntu-24.04
     timeout-minutes: 10
-    environment: packages
+    # The index allows one pending publisher for each workflow and environment, so each package has its own environment.
+    strategy:
+      fail-fast: false
+      matrix:
+        package: [relay, producer, receiver]
+    environment: outbox-${{ matrix.package }}
     permissions:
       id-token: write # trusted publishing: no stored token
     steps:
       - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
-        with: {name: dist, path: dist}
+        with: {name: dist, path: built}
+      - run: mkdir dist && mv built/outbox_"$PACKAGE"-* dist
+        env:
+          PACKAGE: ${{ matrix.package }}
       - uses: pypa/gh-action-pypi-publish@7245906fb61fa33a13554f9d5fb856fe61758086 # v1.14.3
 
   image:

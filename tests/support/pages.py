@@ -1,11 +1,10 @@
 """The pages of the repository, and what stands in them."""
 
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
+from tests.support.git import git
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("schema/*.md")])
@@ -67,8 +66,5 @@ def _cells(row: str) -> list[str]:
 
 
 def tracked() -> list[Path]:
-    """The files that git knows; skips the test where this is no checkout."""
-    done = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=False)
-    if done.returncode:
-        pytest.skip("not a git checkout")
-    return [ROOT / name for name in done.stdout.decode().split("\0") if name]
+    """The files that git knows."""
+    return [ROOT / name for name in git(ROOT, "ls-files", "-z").decode().split("\0") if name]

@@ -5,10 +5,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
+from tests.support.git import git
 from tests.support.replica import Installation
 
 ROOT = Path(__file__).parents[3]
@@ -23,12 +22,10 @@ def installed(commit: str) -> Path:
     folder = ROOT / ".cache" / "releases" / commit
     if (folder / ".ready").exists():
         return folder
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout does not have the commit {commit}; run `git fetch --unshallow`")
+    archive = git(ROOT, "archive", commit)
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=folder, check=True)
+    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", ".venv"], cwd=folder, check=True)
     python, requirements = ["--python", ".venv/bin/python"], ["--quiet", "--require-hashes", "-r", "requirements.txt"]
     # As in the Makefile: uv is faster, but does not read pip's configuration.

@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+import tomllib
 import zipfile
 from email import message_from_bytes
 from pathlib import Path
@@ -30,6 +31,22 @@ def test_a_workflow_pins_actions_and_names_what_exists(workflow: Path) -> None:
         assert set(line.split()) <= targets
     for line in re.findall(r"^bash \.ci/run(.*)$", commands, re.MULTILINE):
         assert set(line.split()) <= stages
+
+
+@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
+def test_a_job_in_a_container_lets_git_read_the_checkout(workflow: Path) -> None:
+    for name, job in yaml.safe_load(workflow.read_text())["jobs"].items():
+        before_the_last = [step.get("run", "") for step in job["steps"][:-1]]
+        assert "container" not in job or any("safe.directory" in each for each in before_the_last), name
+
+
+def test_each_package_is_published_from_an_environment_of_its_name() -> None:
+    job = yaml.safe_load(text(".github/workflows/release.yml"))["jobs"]["packages"]
+    environments = {
+        job["environment"].replace("${{ matrix.package }}", p) for p in job["strategy"]["matrix"]["package"]
+    }
+    projects = [ROOT / "pyproject.toml", *ROOT.glob("*/python/pyproject.toml")]
+    assert environments == {tomllib.loads(each.read_text())["project"]["name"] for each in projects}
 
 
 def test_no_file_has_a_placeholder_for_the_repository_or_a_contact() -> None:
