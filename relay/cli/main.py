@@ -138,7 +138,7 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
 
     The database user must own schema outbox, or be allowed to create it and the roles outbox_producer, outbox_relay
     and outbox_reader. If the configuration has the section endpoints, it also builds two indexes and creates the role
-    outbox_endpoints.
+    outbox_endpoints. The script of --sql has neither, and --check exits with 1 until the indexes exist.
 
     \b
     Example: relay migrate --check || relay migrate
@@ -149,7 +149,7 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
     settings = load_settings(context)
     dsn = settings.database.current_dsn()
     if only_check:
-        comparison = await migrations.compare(dsn)
+        comparison = await migrations.compare(dsn, endpoints=settings.endpoints.is_present)
         click.echo(comparison.sentence)
         return 0 if comparison.verdict == "same" else 1
     await migrations.migrate(

@@ -14,10 +14,15 @@ from relay.errors import SchemaError
 _INDEXES = ("job_tenant", "job_endpoint_due")
 
 
+async def missing_indexes(connection: AsyncConnection) -> list[str]:
+    """Returns the indexes for endpoints that do not exist, or whose build was interrupted. Reads only the catalog."""
+    valid = {name for (name,) in await (await connection.execute(SQL["endpoint_indexes"])).fetchall()}
+    return [name for name in _INDEXES if name not in valid]
+
+
 async def set_up_endpoints(connection: AsyncConnection, tell: Callable[[str], None]) -> bool:
     """Builds the missing indexes without stopping anybody, and grants the role. Returns whether it built any."""
-    valid = {name for (name,) in await (await connection.execute(SQL["endpoint_indexes"])).fetchall()}
-    missing = [name for name in _INDEXES if name not in valid]
+    missing = await missing_indexes(connection)
     try:
         for name in missing:
             tell(f"building the index {name} for endpoints")

@@ -12,7 +12,7 @@ from relay.database.connection.faults import LOGIN_REFUSED
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import server_name
 from relay.database.schema.blockers import blockers_reported
-from relay.database.schema.endpoint_setup import set_up_endpoints
+from relay.database.schema.endpoint_setup import missing_indexes, set_up_endpoints
 from relay.database.schema.migration import Comparison, Migration, judge, migrations
 from relay.database.schema.preflight import (
     HIDDEN,
@@ -132,8 +132,11 @@ async def _apply_all(worker: AsyncConnection, missing: list[Migration], tell: Ca
     tell(f"applied {', '.join(m.name for m in missing)}")
 
 
-async def compare(dsn: str) -> Comparison:
+async def compare(dsn: str, *, endpoints: bool = False) -> Comparison:
     """Compares the database's schema with this version's. Changes nothing.
+
+    With `endpoints`, a schema without their indexes is behind. Their role does not count: `migrate` succeeds without
+    it, and only applications that manage endpoints in SQL need it.
 
     Raises DatabaseUnavailableError if the database is unreachable or does not reply, or if outbox.migration is locked.
     """
@@ -149,6 +152,12 @@ async def compare(dsn: str) -> Comparison:
             comparison, _ = await _compare(connection, migrations())
             if found.hides_migrations and comparison.verdict == "behind":
                 return Comparison("changed", HIDDEN, usable=False)
+            if endpoints and comparison.verdict == "same" and (missing := await missing_indexes(connection)):
+                sentence = (
+                    f"{comparison.sentence}, but lacks indexes for endpoints ({', '.join(missing)}); "
+                    "run `relay migrate` with this configuration, also if another tool applies your migrations"
+                )
+                return Comparison("behind", sentence, usable=True)
             return comparison
     except SchemaError as error:
         return Comparison("changed", str(error), usable=False)

@@ -33,6 +33,12 @@ _CORRECTED_BY = {"0021_events": "0033_event_topics"}
 #: The migrations that drop a documented function to create it with more parameters. keep_function.sql runs before each.
 REPLACED_FUNCTIONS = {"0042_discard_rules": "enqueue_ordered", "0043_endpoints": "enqueue_ordered"}
 
+_SCRIPT_HEADER = b"""\
+-- Migrations of the outbox relay, from `relay migrate --sql`. Run this script once, in one transaction.
+--
+-- If your configuration has the section endpoints, also run `relay migrate` with it afterwards, as the same user.
+-- Endpoints need a role and two indexes that this script lacks: no transaction can build an index concurrently."""
+
 _RECORD = sql.SQL(
     "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
 )
@@ -99,7 +105,7 @@ def script(after: int = 0) -> str:
     if not wanted:
         raise SchemaError(f"no migration after {after}: this version's last is {migrations()[-1].name}")
     # With this setting off, as a role may have it, a backslash in a pattern would mean something else.
-    parts = [b"SET LOCAL standard_conforming_strings = on;"]
+    parts = [_SCRIPT_HEADER, b"SET LOCAL standard_conforming_strings = on;"]
     parts += [each.strip() + b";" for each in locks(wanted)] if after else [CREATE_SCHEMA + CREATE_TABLE.rstrip()]
     for migration in wanted:
         parts.append(record(migration).as_bytes() + b";")

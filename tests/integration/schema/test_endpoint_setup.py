@@ -57,6 +57,21 @@ async def test_the_check_accepts_the_indexes_that_only_endpoints_get(
     assert checked.code == 0, checked.output
 
 
+async def test_migrate_check_fails_until_the_indexes_are_built(installation: Installation, owner: Connection) -> None:
+    before = await installation.command("migrate", "--check")
+    assert (before.code, await rows(owner, INDEXES)) == (1, [])
+    assert migrations()[-1].name in before.output
+    assert "(job_tenant, job_endpoint_due); run `relay migrate` with this configuration" in before.output
+    await installation.command("migrate")
+    assert (await installation.command("migrate", "--check")).code == 0
+
+
+async def test_migrate_check_asks_for_no_index_without_the_section(installation: Installation) -> None:
+    installation.configure({"billing": {"url": "https://billing.example/"}})
+    done = await installation.command("migrate", "--check")
+    assert (done.code, done.output) == (0, f"the schema is at {migrations()[-1].name}\n")
+
+
 async def test_an_interrupted_build_is_repaired(copy: str, installation: Installation, owner: Connection) -> None:
     async with connected(copy) as builder, connected(copy) as producer, producer.transaction():
         await insert(producer)
@@ -67,6 +82,7 @@ async def test_an_interrupted_build_is_repaired(copy: str, installation: Install
             await build
     assert await rows(owner, INDEXES) == [("outbox.job_tenant", False)]
     await assert_sync_is_refused(installation, owner, "run `relay migrate`")
+    assert (await installation.command("migrate", "--check")).code == 1
     await migrate(copy, endpoints=True)
     assert await rows(owner, INDEXES) == BUILT
 

@@ -113,6 +113,13 @@ async def test_the_owner_of_a_database_may_run_it(new_database: str, everything:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.parametrize("after", ["0", "3"])
+def test_its_header_names_the_further_step_for_endpoints(after: str) -> None:
+    header, _, _ = script("--after", after).stdout.partition("\n\n")
+    assert all(line.startswith("--") for line in header.splitlines())
+    assert "section endpoints, also run `relay migrate`" in header
+
+
 def test_a_script_without_migrations_is_refused() -> None:
     done = script("--after", str(len(NAMES)))
     assert (done.returncode, done.stdout) == (4, "")

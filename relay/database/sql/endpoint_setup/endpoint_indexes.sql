@@ -4,4 +4,4 @@
 SELECT c.relname::text
   FROM pg_index i
   JOIN pg_class c ON c.oid = i.indexrelid
- WHERE i.indrelid = 'outbox.job'::regclass AND i.indisvalid AND c.relname IN ('job_tenant', 'job_endpoint_due')
+ WHERE i.indrelid = to_regclass('outbox.job') AND i.indisvalid AND c.relname IN ('job_tenant', 'job_endpoint_due')
