@@ -21,6 +21,7 @@ from relay.local.sandbox import Sandbox, last_lines
 
 START_TIMEOUT_S = 30.0
 POLL_S = 0.02
+LEASE_S = 8
 
 # Some requests fail, every answer takes a while, and the poisoned job is always refused.
 RECEIVER = ("--fail=3%", "--delay=10ms", f"--refuse={POISON}")
@@ -126,7 +127,7 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
     """Returns the demo's configuration, in which retries and leases take seconds."""
     return {
         "database": {"dsn": dsn},
-        "replica": {"lease_s": 8, "drain_s": 8, "termination_grace_s": 18},
+        "replica": {"lease_s": LEASE_S, "drain_s": 8, "termination_grace_s": 18},
         "retention": {"sweep_s": 1},
         "defaults": {
             "deadline_s": 2,

@@ -9,7 +9,8 @@ from json import dumps
 import psycopg
 from psycopg.rows import TupleRow
 
-from relay.demo.fleet import Fleet, configuration
+from relay.demo.ending import ending
+from relay.demo.fleet import LEASE_S, Fleet, configuration
 from relay.demo.producer import Producer, open_shop
 from relay.demo.report import Row, Summary, Tally, job_states
 from relay.demo.tenants.report import Summary as TenantsSummary
@@ -55,7 +56,7 @@ def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT
     except KeyboardInterrupt:
         print("interrupted; every process was stopped and every file removed", flush=True)
         return INTERRUPTED
-    print_summary(summary)
+    print(f"\n{ending(summary)}", flush=True)
     if json:
         print(dumps(summary.as_json()), flush=True)
     return 0 if summary.kept else 1
@@ -100,18 +101,20 @@ class Demo:
 
     async def _watch(self, fleet: Fleet, connection: Connection, start_s: float, writers: asyncio.Task[None]) -> None:
         """Shows the progress, kills a replica half-way, and returns when every job is finished or the time is up."""
-        killed = False
+        killed = stopped = False
         while True:
             fleet.check()
-            if writers.done():
+            if writers.done() and not stopped:
                 writers.result()
+                stopped = True
+                self.view.note("the shop has stopped; waiting until the time is up and the last jobs have arrived")
             self._collect(fleet)
             elapsed_s = time.monotonic() - start_s
             if not killed and elapsed_s >= self.seconds / 2:
                 killed = True
                 await self._kill_and_replace(fleet, connection)
             await self._show(connection, elapsed_s)
-            if killed and writers.done() and elapsed_s >= self.seconds and await self._finished(connection):
+            if killed and stopped and elapsed_s >= self.seconds and await self._finished(connection):
                 return
             if elapsed_s >= self.seconds + GRACE_S:
                 return
@@ -121,6 +124,10 @@ class Demo:
         fleet.kill_replica(VICTIM)
         self.orphaned = int(await _value(connection, RUNNING, VICTIM))
         self.view.note(f"{VICTIM} was killed with {counted(self.orphaned, 'job')} in flight; replica-3 replaces it")
+        if self.orphaned:
+            self.view.note(
+                f"waiting for its lease of {LEASE_S} s to expire: until then, no other replica may send its jobs"
+            )
         fleet.start_replica("replica-3")
 
     async def _show(self, connection: Connection, elapsed_s: float) -> None:
@@ -129,7 +136,7 @@ class Demo:
         if self.orphaned:
             left = int(await _value(connection, RUNNING, VICTIM))
             if left == 0:
-                self.view.note(f"{counted(self.orphaned, 'job')} of {VICTIM} reclaimed")
+                self.view.note(f"the other replicas have taken over {counted(self.orphaned, 'job')} of {VICTIM}")
                 self.orphaned = 0
         self.view.show(elapsed_s, self.tally, jobs)
 
@@ -139,15 +146,6 @@ class Demo:
 
     async def _finished(self, connection: Connection) -> bool:
         return "unfinished" not in job_states(await _rows(connection)).values()
-
-
-def print_summary(summary: Summary | TenantsSummary) -> None:
-    """Prints each number of the summary on a line."""
-    print()
-    for name, value in summary.as_json().items():
-        text = " ".join(f"{part} {number}" for part, number in value.items()) if isinstance(value, dict) else value
-        print(f"{name.replace('_', ' '):>20}  {text}")
-    print(flush=True)
 
 
 async def _rows(connection: Connection) -> list[Row]:

@@ -10,7 +10,8 @@ def headline(tally: Tally) -> str:
     backlog = tally.backlog()
     return (
         f"committed {len(tally.events)}  delivered {tally.delivered.total()}  waiting for {UNLUCKY} {backlog[UNLUCKY]}"
-        f"  for the others {backlog.total() - backlog[UNLUCKY]}  leaked {tally.leaked}  inversions {tally.inversions}"
+        f"  for the others {backlog.total() - backlog[UNLUCKY]}"
+        f"  misdirected {tally.leaked}  out of order {tally.inversions}"
     )
 
 
