@@ -34,11 +34,12 @@ markdown_extensions:
       # The same anchors as on GitHub.
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
 
-# A folder stands for its pages.
+# A folder stands for those of its pages that are not listed above it.
 nav:
   - Home: README.md
   - Start:
       - docs/getting-started.md
+      - docs/produce/customer-webhooks.md
       - docs/concepts.md
   - Produce:
       - docs/produce/

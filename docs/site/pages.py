@@ -13,21 +13,23 @@ PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sq
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
     """Replaces each folder in the navigation by its pages, README.md first."""
-    config.nav = _expand(config.nav or [])
+    config.nav = _expand(config.nav or [], set())
     if not config.repo_url:  # only the release workflow knows the repository's address
         config.edit_uri = None
     return config
 
 
-def _expand(entries: list[Any]) -> list[Any]:
+def _expand(entries: list[Any], listed: set[str]) -> list[Any]:
     expanded: list[Any] = []
     for entry in entries:
         if isinstance(entry, dict):
-            expanded.append({title: _expand(each) if isinstance(each, list) else each for title, each in entry.items()})
+            [(title, below)] = entry.items()
+            expanded.append({title: _expand(below, listed) if isinstance(below, list) else below})
         elif entry.endswith("/"):
-            expanded += sorted(path.relative_to(ROOT).as_posix() for path in (ROOT / entry).glob("*.md"))
+            expanded += sorted({path.relative_to(ROOT).as_posix() for path in (ROOT / entry).glob("*.md")} - listed)
         else:
             expanded.append(entry)
+            listed.add(entry)
     return expanded
 
 

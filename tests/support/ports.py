@@ -1,5 +1,7 @@
 """Ports for servers that a test starts later, or starts again."""
 
+import asyncio
+import contextlib
 import fcntl
 import os
 import socket
@@ -25,6 +27,17 @@ def free_port() -> int:
                 file.write(turn.to_bytes(8))
                 return port
     raise OSError(f"no port from {PORTS[0]} to {PORTS[-1]} is free")
+
+
+async def listens(port: int) -> None:
+    """Returns when a server accepts connections at this port of 127.0.0.1. Raises TimeoutError after a minute."""
+    async with asyncio.timeout(60):
+        while True:
+            with contextlib.suppress(ConnectionRefusedError):
+                _, writer = await asyncio.open_connection("127.0.0.1", port)
+                writer.close()
+                return
+            await asyncio.sleep(0.05)
 
 
 def _is_free(port: int) -> bool:

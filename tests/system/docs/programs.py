@@ -1,7 +1,6 @@
 """Runs the receivers of docs/receive: a replica delivers to them, and then come copies and forged requests."""
 
 import asyncio
-import contextlib
 import json
 import os
 import time
@@ -19,7 +18,7 @@ from relay.rules.request import headers
 from relay.rules.signing import secret_bytes
 from tests.conftest import Connection
 from tests.support.pages import ROOT, snippet
-from tests.support.ports import free_port
+from tests.support.ports import free_port, listens
 from tests.support.replica import SECRET, Installation
 from tests.support.table import rows, until
 
@@ -73,7 +72,7 @@ async def check(
     try:
         urls = {name: f"http://127.0.0.1:{port}/hooks" for name, port in ports.items()}
         installation.configure({name: {"url": url} for name, url in urls.items()})
-        await asyncio.gather(*map(_listens, ports.values()))
+        await asyncio.gather(*map(listens, ports.values()))
         for number, name in enumerate(programs):
             await connection.execute(INSERT, [name, _payload(10 * number)])
         await installation.start()
@@ -122,13 +121,3 @@ async def _answers(sender: Sender, destination: Destination, order: int, connect
 def _payload(order: int) -> str:
     # Bytes that no JSON library would write again.
     return json.dumps({"order_id": order, "total": "19.99"}).replace(":", " :  ").replace("}", ', "name": "Grüße"}')
-
-
-async def _listens(port: int) -> None:
-    async with asyncio.timeout(60):
-        while True:
-            with contextlib.suppress(ConnectionRefusedError):
-                _, writer = await asyncio.open_connection("127.0.0.1", port)
-                writer.close()
-                return
-            await asyncio.sleep(0.05)

@@ -15,6 +15,12 @@ def jobs(owner: str) -> list[TupleRow]:
         return connection.execute(JOBS).fetchall()
 
 
+def tenants(owner: str) -> list[str | None]:
+    """Returns the tenant of every job in the order of ids."""
+    with psycopg.connect(owner) as connection:
+        return [tenant for (tenant,) in connection.execute("SELECT tenant FROM outbox.job ORDER BY id")]
+
+
 def assert_paid(owner: str, job_id: object, *, compact: bool = False) -> None:
     """Checks that order 42 is paid and has a job for each subscriber, first `job_id`, and that order 13 has none."""
     assert jobs(owner) == _paid(compact=compact)

@@ -16,7 +16,7 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
-from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs
+from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 from tests.system.producers.test_pages import names
 
 
@@ -61,6 +61,13 @@ def test_django(shop_owner: str, page: dict[str, Any]) -> None:
     finally:
         connections.close_all()
     assert_created(shop_owner)
+
+
+@pytest.mark.usefixtures("shop")
+def test_the_model_writes_the_tenant(shop_owner: str, page: dict[str, Any]) -> None:
+    with contextlib.closing(connections["default"]):
+        page["pay"](42, "19.99", tenant="acme")
+    assert tenants(shop_owner) == ["acme", "acme"]
 
 
 @pytest.mark.usefixtures("shop")

@@ -3,11 +3,12 @@
 from typing import Any
 
 import httpx
+import psycopg
 import pytest
 
 from tests.support.pages import blocks
-from tests.system.producers.scenario import jobs
-from tests.system.producers.test_pages import url
+from tests.system.producers.scenario import jobs, tenants
+from tests.system.producers.test_pages import names, url
 
 SCOPE = ', scope="function"'
 
@@ -15,7 +16,7 @@ SCOPE = ', scope="function"'
 @pytest.mark.parametrize(("scope", "status"), [(SCOPE, 500), ("", 200)], ids=["as written", "without the scope"])
 async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int) -> None:
     monkeypatch.setenv("DATABASE_URL", url(shop, "postgresql+psycopg"))
-    [code] = blocks("docs/produce/fastapi.md", "python")
+    code, _ = blocks("docs/produce/fastapi.md", "python")
     assert SCOPE in code
     page: dict[str, Any] = {"__name__": "page"}
     exec(code.replace(SCOPE, scope), page)  # noqa: S102
@@ -27,3 +28,17 @@ async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPat
     assert (paid.status_code, paid.json()) == (200, 1)
     assert refused.status_code == status
     assert {job[2] for job in jobs(shop_owner)} == {"order-42"}
+
+
+async def test_the_tenant_is_the_orders_customer(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DATABASE_URL", url(shop, "postgresql+psycopg"))
+    page = names("fastapi")
+    with psycopg.connect(shop, autocommit=True) as connection:
+        connection.execute("ALTER TABLE orders ADD customer_id bigint DEFAULT 7")
+        try:
+            async with httpx.AsyncClient(transport=httpx.ASGITransport(page["app"]), base_url="http://shop") as client:
+                await client.post("/orders/42/ship")
+        finally:
+            page["engine"].dispose()
+            connection.execute("ALTER TABLE orders DROP customer_id")
+    assert tenants(shop_owner) == ["7", "7"]

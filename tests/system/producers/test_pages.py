@@ -12,7 +12,7 @@ from sqlalchemy.orm import Session
 
 from relay.local.postgres import find_binaries
 from tests.support.pages import blocks
-from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs
+from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 
 
 def names(page: str) -> dict[str, Any]:
@@ -105,6 +105,15 @@ def test_sqlalchemy_orm(shop: str, shop_owner: str, orm: dict[str, Any]) -> None
         orm["create"](session, CREATED)
     engine.dispose()
     assert_created(shop_owner)
+
+
+@pytest.mark.parametrize("function", ["pay_core", "pay"])
+def test_sqlalchemy_writes_the_tenant(shop: str, shop_owner: str, orm: dict[str, Any], function: str) -> None:
+    engine = create_engine(url(shop, "postgresql+psycopg"))
+    with Session(engine) as session, session.begin():
+        orm[function](session if function == "pay" else session.connection(), 42, "19.99", tenant="acme")
+    engine.dispose()
+    assert tenants(shop_owner) == ["acme", "acme"]
 
 
 def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:

@@ -1,0 +1,40 @@
+"""The project of docs/produce/customer-webhooks.md. `make browser` deploys it behind nginx."""
+
+import json
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.pages import blocks, snippet
+from tests.system.docs.shop import PAGE, Shop, shop
+
+pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    with shop(tmp_path_factory.mktemp("shop")) as built:
+        yield built
+
+
+def test_the_test_of_the_page_passes(project: Shop) -> None:
+    assert "1 passed" in project.run(project.block("pytest"))
+
+
+def test_the_page_of_the_schema_has_the_same_migration() -> None:
+    assert snippet("schema/README.md", "django") == snippet(PAGE, "migration")
+
+
+def test_dumpdata_leaves_out_the_model_for_jobs(project: Shop) -> None:
+    """The model of docs/produce/django.md, as a user who may not read jobs."""
+    code = blocks("docs/produce/django.md", "python")[0]
+    # The project has a model for orders of its own.
+    without_order = re.sub(r"^class Order.*?(?=^class )", "", code, flags=re.DOTALL | re.MULTILINE)
+    with (project.folder / "shop/models.py").open("a") as models:
+        models.write(without_order)
+    project.run("PGUSER=shop_owner python manage.py migrate")
+    project.run("python manage.py dumpdata --output default.json; python manage.py dumpdata --all --output all.json")
+    for file in ("default.json", "all.json"):
+        dumped = {row["model"] for row in json.loads((project.folder / file).read_text())}
+        assert dumped == {"auth.permission", "contenttypes.contenttype"}
