@@ -19,6 +19,7 @@ from relay.cli import event_loop
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
+from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
 from relay.rules.text import escaped
@@ -60,7 +61,8 @@ def _command(
         logging.getLogger().addHandler(logging.NullHandler())
         try:
             unblock_signals()
-            sys.exit(event_loop.run(function(context, *args, **kwargs)) or 0)
+            with traced_to(kwargs.items):
+                sys.exit(event_loop.run(function(context, *args, **kwargs)) or 0)
         except (RelayError, *ERRORS) as error:
             fail(explained(error))
 

@@ -95,7 +95,7 @@ class Jobs:
         `by_key` skips the search by id. `budgets` is that of `Settings.budgets`. Raises RelayError if no job matches.
         """
         states: list[JobState] = []
-        if sought.isascii() and sought.isdecimal() and int(sought) <= LARGEST_ID and not by_key:
+        if sought.isascii() and sought.isdecimal() and len(sought) < 20 and int(sought) <= LARGEST_ID and not by_key:
             states = await self._states([int(sought)])
         states = states or await self._states(await self.find(sought))
         ids = [state.id for state in states]

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from relay.database.connection.faults import INVALID_VALUES
+from relay.database.connection.faults import INVALID_VALUES, UNKNOWN_VARIABLE
 from relay.database.connection.pool import Database
 
 
@@ -19,6 +19,8 @@ async def matching_payloads(database: Database, ids: Sequence[int], path: str) -
         try:
             [rows] = await database.transact(("payload_matches", {"ids": list(batch), "path": path}))
             found.update(job_id for (job_id,) in rows)
+        except UNKNOWN_VARIABLE as error:
+            raise ValueError('payload: a path cannot have a variable such as $x; write $.x, or text as "$x"') from error
         except INVALID_VALUES:
             # PostgreSQL cannot search some JSON, such as text with \u0000. Such a payload does not match.
             middle = len(batch) // 2

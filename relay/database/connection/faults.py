@@ -44,8 +44,10 @@ SCHEMA_MISSING = (
     errors.InvalidColumnReference,
 )
 PRIVILEGE_MISSING = (errors.InsufficientPrivilege,)
-# A value that PostgreSQL cannot convert, or a JSON path with a syntax error.
-INVALID_VALUES = (psycopg.DataError, errors.SyntaxError)
+# A value that PostgreSQL cannot convert, or a JSON path with a syntax error or too many levels.
+INVALID_VALUES = (psycopg.DataError, errors.SyntaxError, errors.StatementTooComplex)
+# A JSON path names a variable. PostgreSQL notices that only when it evaluates that part of the path.
+UNKNOWN_VARIABLE = errors.UndefinedObject
 # Every error that a statement can raise.
 ERRORS = (psycopg.Error, *UNAVAILABLE)
 # How libpq says it. Its own errors have no SQLSTATE, and it puts other words in front of what a server says at login.

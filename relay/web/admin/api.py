@@ -116,6 +116,7 @@ def change(handler: ChangeHandler) -> ApiHandler:
             fields = None
         if not isinstance(fields, dict):
             raise HTTPException(400, "the body is not a JSON object")
+        request.state.fields = fields
         if unknown := sorted(fields.keys() - _FIELDS):
             raise HTTPException(400, f"unknown field: {', '.join(unknown)}")
         if found := resembling(request.query_params, (), _LIMITING):

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
-from urllib.parse import parse_qs, urlencode, urlsplit
+from urllib.parse import SplitResult, parse_qs, unquote, urlencode, urlsplit
 
 from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
@@ -13,6 +13,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from relay.database.connection.faults import ERRORS
+from relay.database.connection.unstorable import Given, traced_to
 from relay.errors import InvalidFieldError, NotFoundError, RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
@@ -98,7 +99,9 @@ class Guard:
             if not may(session.role, role):
                 raise HTTPException(403, "the viewer token is read-only")
             refuse_misspelt(request.query_params, query)
-            return await handler(request, replace(session, user=self._user(request)))
+            session = replace(session, user=self._user(request))
+            request.state.user, request.state.name = session.user, session.name
+            return await handler(request, session)
 
         return self._answer_errors(answer)
 
@@ -174,12 +177,14 @@ class Guard:
         given = {name: values[-1].replace("\0", "").strip() for name, values in fields.items()}
         if session is None or not self.access.form_is_ours(session, given.pop(FORM_TOKEN, "")):
             raise HTTPException(403, "this form has expired; go back, reload the page and try again")
+        request.state.fields = given
         return given
 
     def _answer_errors(self, handler: Endpoint) -> Endpoint:
         async def endpoint(request: Request) -> Response:
             try:
-                return await handler(request)
+                with traced_to(lambda: given_in(request)):
+                    return await handler(request)
             except HTTPException as refusal:
                 return self.refuse(request, refusal)
             except RelayError as error:
@@ -198,6 +203,24 @@ class Guard:
         answer = self._explain(request, refusal.status_code, refusal.detail)
         answer.headers.update(refusal.headers or {})
         return answer
+
+
+def given_in(request: Request) -> Given:
+    """Yields all text of a request. Whatever reads the body leaves its fields in `request.state.fields`."""
+    yield from getattr(request.state, "fields", {}).items()
+    # A path that names a tenant is still percent-encoded.
+    yield from ((name, [text, unquote(text)]) for name, text in request.path_params.items())
+    yield from request.query_params.multi_items()
+    yield "the user whom the proxy names", getattr(request.state, "user", None)
+    yield "the name given at the login", getattr(request.state, "name", None)
+
+
+def url_parts(text: str) -> SplitResult:
+    """Returns the parts of a URL that a client has sent. They are all empty if it is not a URL."""
+    try:
+        return urlsplit(text)
+    except ValueError:
+        return urlsplit("")
 
 
 async def body(request: Request) -> bytes:
@@ -227,7 +250,7 @@ def _same_origin(request: Request) -> bool:
 
     Proxies often change Host. No page can set Sec-Fetch-Site, but browsers send it only over HTTPS or to localhost.
     """
-    origin = urlsplit(request.headers.get("origin", "")).netloc
+    origin = url_parts(request.headers.get("origin", "")).netloc
     if not origin:
         return False
     return origin == request.headers.get("host") or request.headers.get("sec-fetch-site") == "same-origin"
@@ -238,6 +261,6 @@ def secure(request: Request) -> bool:
     schemes = (
         request.url.scheme,
         request.headers.get("x-forwarded-proto", ""),
-        urlsplit(request.headers.get("origin", "")).scheme,
+        url_parts(request.headers.get("origin", "")).scheme,
     )
     return "https" in schemes

@@ -1,13 +1,11 @@
 """Login and logout."""
 
-from urllib.parse import urlsplit
-
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from relay.web.admin.access import SESSION_S, readable_name
-from relay.web.admin.guard import COOKIE, Guard, secure
+from relay.web.admin.guard import COOKIE, Guard, secure, url_parts
 from relay.web.admin.templating import Templating
 
 
@@ -67,6 +65,6 @@ class Login:
 
 def _redirect_target(wanted: str, base: str) -> str:
     """Returns `wanted` if it is a path below `base`, else the overview: the login must not redirect to other sites."""
-    parts = urlsplit(wanted)
+    parts = url_parts(wanted)
     is_local = not parts.scheme and not parts.netloc and parts.path.startswith(f"{base}/") and "\\" not in wanted
     return wanted if is_local and wanted.isprintable() else f"{base}/"

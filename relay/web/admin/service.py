@@ -6,7 +6,9 @@ from typing import Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
 
+from relay.database.connection.faults import INVALID_VALUES
 from relay.database.connection.pool import Database
+from relay.database.connection.unstorable import traced_to
 from relay.model.destination import Destination, Role
 from relay.model.endpoint import PREFIX, EndpointPolicy
 from relay.model.portal import PortalPolicy
@@ -156,9 +158,15 @@ class AdminService:
         texts = {name: filters.get(name) for name in ("key", "payload")}
         due = DUE.get(chosen(filters, "due", DUE) or "")
         try:
-            return await list_jobs(
-                self._database, selection(filters), most=most, after=after, reach=REACH, due=due, **how, **texts
-            )
+            with traced_to(filters.items):
+                return await list_jobs(
+                    self._database, selection(filters), most=most, after=after, reach=REACH, due=due, **how, **texts
+                )
+        except INVALID_VALUES as error:
+            if after is None:
+                raise
+            # Only PostgreSQL can check the time and the names in a cursor.
+            raise HTTPException(400, "cursor: this is not the cursor of a page") from error
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
 

@@ -2,6 +2,7 @@
 
 from starlette.responses import Response
 
+from relay.database.connection.unstorable import traced_to
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints import catalogue, changes, history, rotation, trial, waiting
 from relay.operator.endpoints.viewing import Endpoint
@@ -65,7 +66,8 @@ class EndpointPages(Pages):
         form = EndpointForm.sent(visit)
         with refused_as("Endpoints cannot be added right now. Try again later."):
             try:
-                added = await changes.add(self.scope(visit), form.fields(), idempotency_key=f"portal-{form.key}")
+                with traced_to(visit.given):
+                    added = await changes.add(self.scope(visit), form.fields(), idempotency_key=f"portal-{form.key}")
             except InvalidFieldError as error:
                 return await self._form(visit, None, form, error)
         return visit.redirect(f"/endpoints/{added.endpoint.name}/secret", done="added")
@@ -78,7 +80,8 @@ class EndpointPages(Pages):
         endpoint, form = await self.endpoint(visit), EndpointForm.sent(visit)
         with refused_as(_BUSY):
             try:
-                await changes.change(self.scope(visit), endpoint.name, form.changes_of(endpoint))
+                with traced_to(visit.given):
+                    await changes.change(self.scope(visit), endpoint.name, form.changes_of(endpoint))
             except InvalidFieldError as error:
                 return await self._form(visit, endpoint, form, error)
         return visit.redirect(f"/endpoints/{endpoint.name}", done="saved")

@@ -19,7 +19,8 @@ from starlette.routing import Route
 
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.faults import ERRORS
-from relay.errors import AllowanceError, NotFoundError, RelayError
+from relay.database.connection.unstorable import traced_to
+from relay.errors import AllowanceError, InvalidFieldError, NotFoundError, RelayError
 from relay.model.portal import PortalPolicy
 from relay.operator.portal import PortalSessions
 from relay.rules.times import duration
@@ -88,7 +89,8 @@ class Guard:
                 visit = visit._replace(fields=await browser.form(request, self._policy))
                 if not hmac.compare_digest(visit.field(FORM_TOKEN).encode(), form_token.encode()):
                     raise HTTPException(403, "This form is out of date. Reload its page, then try again.")
-            return await page.handler(visit)
+            with traced_to(visit.given):
+                return await page.handler(visit)
 
         return Route("/s/{session}" + page.path, self.explained(answer), methods=[page.method])
 
@@ -108,8 +110,9 @@ class Guard:
                 return await handler(request)
             except HTTPException as refusal:
                 return self.refuse(request, refusal)
-            except NotFoundError:
-                return self.refuse(request, HTTPException(404))
+            except (NotFoundError, InvalidFieldError) as error:
+                is_invalid = isinstance(error, InvalidFieldError)
+                return self.refuse(request, HTTPException(400, str(error)) if is_invalid else HTTPException(404))
             except AllowanceError as error:
                 sentence = f"You have reached the limit for one hour. Try again in {duration(error.retry_after_s)}."
                 wait = {"Retry-After": str(math.ceil(error.retry_after_s))}

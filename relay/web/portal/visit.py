@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 from starlette.datastructures import QueryParams
 from starlette.responses import RedirectResponse, Response
 
+from relay.database.connection.unstorable import Given
 from relay.operator.portal import Session
 
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
@@ -29,6 +30,10 @@ class Visit(NamedTuple):
     def field(self, name: str) -> str:
         """Returns a field, or "" if it is absent."""
         return self.fields.get(name, "")
+
+    def given(self) -> Given:
+        """Returns all text of the request, by name."""
+        return [*self.fields.multi_items(), *self.named.items()]
 
     def url(self, path: str, **query: object) -> str:
         """Returns the link to a page of this session, without the parameters that are empty."""

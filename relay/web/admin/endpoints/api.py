@@ -9,13 +9,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from relay.database.connection.unstorable import traced_to
 from relay.errors import AllowanceError, InvalidFieldError
 from relay.model.destination import Role
 from relay.operator.endpoints.scope import check_text
 from relay.web.admin.api import ApiResponse, Body
 from relay.web.admin.endpoints.call import Call, parsed
 from relay.web.admin.endpoints.handlers import Handler, Handlers
-from relay.web.admin.guard import Endpoint, Guard, body
+from relay.web.admin.guard import Endpoint, Guard, body, given_in
 from relay.web.admin.openapi import endpoint_paths
 from relay.web.admin.query import refuse_unknown
 from relay.web.admin.service import AdminService
@@ -37,7 +38,8 @@ def _guarded(guard: Guard, handler: Handler, operation: Mapping[str, Any]) -> En
 
     async def answer(request: Request, role: Role) -> Response:
         try:
-            return ApiResponse(await handler(await _call(request, role, takes)))
+            with traced_to(lambda: given_in(request)):
+                return ApiResponse(await handler(await _call(request, role, takes)))
         except InvalidFieldError as error:
             return ApiResponse({"error": str(error), "field": error.field}, 400)
         except AllowanceError as error:
@@ -51,7 +53,7 @@ async def _call(request: Request, role: Role, takes: Mapping[str, Any] | None) -
     if takes is None:
         return Call(request, role, {name: value for name, value in request.query_params.items() if value}, "", None)
     refuse_unknown(request.query_params, ())
-    given = parsed(await body(request), takes)
+    given = request.state.fields = parsed(await body(request), takes)
     for name, most in (("by", 80), ("why", 1_000)):
         if len(text := given.get(name, "").strip()) > most or not (text.isprintable() or name == "why"):
             raise InvalidFieldError(name, f"expected at most {most:,} characters, without control characters")

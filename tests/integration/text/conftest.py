@@ -1,0 +1,65 @@
+"""The dashboard, the API and the portal over a database in LATIN1, which cannot store most characters."""
+
+import socket
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+
+import httpx
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints.scope import Scope
+from relay.web.admin.guard import COOKIE
+from tests.conftest import Connection
+from tests.integration.portal import site as portal
+from tests.integration.tenants.policy import policy
+from tests.integration.web import site as dashboard
+from tests.integration.web.seed import seed
+from tests.support.postgres import Postgres
+
+POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000)
+
+
+@dataclass(frozen=True)
+class World:
+    """`admin` has a session and the bearer token. `url` leads to a port of this process that refuses connections."""
+
+    dsn: str
+    connection: Connection
+    scope: Scope
+    url: str
+    dashboard: dashboard.Site
+    admin: httpx.AsyncClient
+    cookie: str
+    form_token: str
+    portal: portal.Site
+
+
+@pytest.fixture(scope="session")
+async def world(postgres: Postgres) -> AsyncIterator[World]:
+    """Nothing is emptied between the tests, so later pages show what earlier requests have stored."""
+    with psycopg.connect(postgres.dsn(), autocommit=True) as server:
+        server.execute("CREATE DATABASE of_text TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
+    dsn = postgres.dsn("of_text")
+    await migrate(dsn, endpoints=True)
+    async with (
+        await psycopg.AsyncConnection.connect(dsn, autocommit=True, client_encoding="utf8") as connection,
+        Database(dsn, name="test") as database,
+        dashboard.site(dsn, endpoints=POLICY) as site,
+        site.program(dashboard.TOKENS["admin"]) as admin,
+        portal.site(scope := Scope(database, POLICY, "acme", "Ada")) as customers,
+    ):
+        await seed(connection)
+        await sync_catalogue(database, POLICY, generation=0, actor="test")
+        admin.headers["Origin"] = site.origin
+        await dashboard.log_in(admin, dashboard.TOKENS["admin"])
+        form_token = dashboard.form_token(await admin.get("/admin/operations"))
+        cookie = f"{COOKIE}={admin.cookies[COOKIE]}"
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            url = f"http://127.0.0.1:{closed.getsockname()[1]}/"
+            site.destinations.update({name: replace(each, url=url) for name, each in site.destinations.items()})
+            yield World(dsn, connection, scope, url, site, admin, cookie, form_token, customers)

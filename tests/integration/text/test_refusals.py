@@ -1,0 +1,105 @@
+"""Text that the database cannot store is refused with the name of its field, and nothing is changed."""
+
+import base64
+import json
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from relay.web.admin.guard import FORM_TOKEN
+from tests.integration.portal.site import text
+from tests.integration.tenants.conftest import added, rows
+from tests.integration.text.conftest import World
+from tests.integration.web.site import TOKENS, form_token, log_in
+from tests.support.endpoints import KEY, SECTION
+from tests.support.replica import Installation
+
+REFUSAL = "the character ’ (U+2019) is not in the database's encoding; replace or remove it"
+
+
+@pytest.fixture
+async def installation(sandbox: Sandbox, tmp_path: Path, world: World) -> AsyncIterator[Installation]:
+    installation = Installation(sandbox, tmp_path, world.dsn)
+    installation.environment |= {"ENDPOINT_KEY": KEY}
+    installation.configure({}, endpoints=SECTION)
+    yield installation
+    await installation.close()
+
+
+async def test_the_portal_marks_the_field_and_keeps_the_form(world: World) -> None:
+    customer = await world.portal.enter("marked")
+    answer = await customer.post("/endpoints/new", {"url": world.url, "topics": "*", "description": "Ada’s shop"})
+    assert answer.status_code == 400
+    assert REFUSAL in text(answer)
+    assert 'value="Ada’s shop" autocomplete="off" aria-describedby="description-hint" aria-invalid' in answer.text
+
+
+@pytest.mark.parametrize("field", ["description", "idempotency_key", "why", "by"])
+async def test_the_api_names_the_field_and_adds_nothing(world: World, field: str) -> None:
+    answer = await world.admin.post("/admin/api/v1/tenants/named/endpoints", json={"url": world.url, field: "Ada’s"})
+    assert (answer.status_code, answer.json()) == (400, {"error": f"{field}: {REFUSAL}", "field": field})
+    assert await rows(world.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'named'") == []
+
+
+@pytest.mark.parametrize("path", ["$.a == $x", "$" + ".a" * 20_000], ids=["variable", "deep"])
+async def test_a_path_that_cannot_be_evaluated_is_refused(world: World, path: str) -> None:
+    answer = await world.admin.get("/admin/api/v1/jobs", params={"since": "1d", "payload": path})
+    assert answer.status_code == 400
+    assert answer.json()["error"].startswith("payload: ")
+
+
+@pytest.mark.parametrize(("name", "time"), [("’", "2021-02-01 00:00:00"), ("a", "2021-02-29 00:00:00")])
+async def test_a_cursor_that_was_edited_is_refused(world: World, name: str, time: str) -> None:
+    cursor = base64.urlsafe_b64encode(json.dumps([1, name, "", 1, False, time]).encode()).decode()
+    answer = await world.admin.get("/admin/api/v1/jobs", params={"cursor": cursor})
+    assert (answer.status_code, answer.json()) == (400, {"error": "cursor: this is not the cursor of a page"})
+
+
+async def test_text_that_the_encoding_has_is_stored(world: World) -> None:
+    fields = {"url": world.url, "description": "Größe"}
+    answer = await world.admin.post("/admin/api/v1/tenants/café/endpoints", json=fields)
+    assert answer.json()["endpoint"]["description"] == "Größe"
+
+
+async def test_the_dashboard_names_the_name_of_the_login(world: World) -> None:
+    async with world.dashboard.browser() as browser:
+        await log_in(browser, TOKENS["admin"], name="O’Neil")
+        fields = {FORM_TOKEN: form_token(await browser.get("/admin/operations"))}
+        answer = await browser.post("/admin/destinations/billing/ping", data=fields)
+    assert answer.status_code == 400
+    assert f"the name given at the login: {REFUSAL}" in text(answer)
+
+
+async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: World) -> None:
+    written = r'{"path": "$.a", "in": ["\u2019", "\ud800", "\u0000"]}'
+    shown = written.replace(r"\u2019", "’")
+    name = await added(replace(world.scope, tenant="escapes"), world.url, filter=written)
+    customer = await world.portal.enter("escapes")
+    assert shown in await customer.read(f"/endpoints/{name}")
+    answer = await customer.post(f"/endpoints/{name}/settings", {"url": world.url, "topics": "*", "filter": shown})
+    assert answer.status_code == 303
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        (("endpoint", "add", "typed", "URL", "--description", "Ada’s"), f"description: {REFUSAL}"),
+        (("endpoint", "add", "typed", "URL", "--filter", "[" * 5_000), "filter: nested too deeply"),
+        (("pause", "search", "--why", "Ada’s"), f"why: {REFUSAL}"),
+        (("job", "list", "--topic", "Ada’s"), f"topic: {REFUSAL}"),
+    ],
+)
+async def test_a_command_names_the_field(
+    world: World, installation: Installation, arguments: tuple[str, ...], error: str
+) -> None:
+    done = await installation.command(*(world.url if each == "URL" else each for each in arguments))
+    assert (done.code, done.error) == (5, f"relay: {error}\n")
+
+
+async def test_a_number_of_thousands_of_digits_is_no_job(installation: Installation) -> None:
+    done = await installation.command("job", "show", "9" * 5_000)
+    assert done.code == 5
+    assert "Traceback" not in done.error
