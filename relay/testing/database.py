@@ -92,6 +92,7 @@ class Jobs:
         self._endpoints = endpoints
         self._newest: dict[str, object] = {}
         self._earlier_endpoints: list[str] = []
+        self._owned: set[tuple[int | None, str | None]] = set()
 
     def begin(self) -> None:
         """Registers the destinations anew. Raises psycopg's UndefinedTable if the schema is missing."""
@@ -109,12 +110,28 @@ class Jobs:
 
     def owns(self, job_id: int | None, key: str | None) -> bool:
         """Whether this job is one of them."""
-        [(found,)] = self._run("owns", id=job_id, key=key)
-        return bool(found)
+        if (job_id, key) not in self._owned:
+            # The job of a request is running, unless the replica has given it up, and so are those of the next ones.
+            for each_id, each_key, for_endpoint in self._run("running"):
+                self._owned.add((each_id, each_key))
+                if for_endpoint:
+                    self._owned.add((None, each_key))
+        return (job_id, key) in self._owned or self._run("owns", id=job_id, key=key) == [(True,)]
 
-    def read(self) -> list[Job]:
-        """Returns them in the order of their ids."""
-        return [Job(*row) for row in self._run("jobs")]
+    def read(self, *, discarded: str | None = None) -> list[Job]:
+        """Returns them in the order of their ids; with `discarded`, those of that topic that a rule has discarded."""
+        return [Job(*row) for row in self._run("jobs", discarded=discarded)]
+
+    def unfinished(self, from_id: int, tenant: str | None) -> int | None:
+        """Returns the id of one that is neither delivered nor discarded; with a `tenant`, of one for its endpoints.
+
+        The search begins at `from_id`, so a caller that passes the last result does not read the finished jobs again.
+        """
+        found = self._run("unfinished", from_id=from_id, tenant=tenant)
+        if not found and from_id:
+            # A lower id may have been committed or redriven meanwhile.
+            found = self._run("unfinished", from_id=0, tenant=tenant)
+        return next((job_id for (job_id,) in found), None)
 
     def repair(self) -> None:
         """Registers the destinations that the test has deleted, and routes the jobs that were inserted meanwhile."""

@@ -5,7 +5,7 @@ import contextlib
 import os
 import threading
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from email.message import Message
@@ -20,14 +20,16 @@ from relay.local.listen import Behaviour, Listener, refusal
 from relay.local.received import VALID, Received, number
 from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer
-from relay.model.endpoint import is_endpoint
 from relay.rules.discard import described
 from relay.rules.signing import secret_bytes
 from relay.testing.database import Destinations, Job, Jobs
+from relay.testing.deliveries import Deliveries
 from relay.testing.endpoints import PATH, Endpoints, path_of, section_of
 from relay.testing.replica import Replica
 
 POLL_S = 0.02
+# A poll keeps the receiver waiting, so the pause after it is at least so many times as long as the poll.
+_PAUSE_FACTOR = 4
 
 _LOCKED = "an open transaction locks the outbox: does the test, or its fixture, truncate a table without a commit?"
 _FINISHED = {"done", "discarded"}
@@ -69,9 +71,11 @@ class Outbox:
         # Its lock also guards `_jobs`, which the receiver's threads use.
         self._arrived = threading.Condition()
         self._jobs: Jobs | None = None
-        self._deliveries: list[Received] = []
-        # The ids that `discarded` has returned.
-        self._reported: set[int] = set()
+        self._deliveries = Deliveries()
+        # By topic, the discarded jobs that were read and that `discarded` has not returned; and the ids of all read.
+        self._discarded: defaultdict[str, deque[Job]] = defaultdict(deque)
+        self._seen: set[int] = set()
+        self._next_poll_s = 0.0
         self._planned: deque[int] = deque()
         self._listener = Listener(0, Behaviour(), self._record)
         try:
@@ -84,34 +88,29 @@ class Outbox:
     def delivered(self, topic: str) -> Received:
         """Waits for the next delivery with this topic that a destination has answered 2xx, and returns it."""
         with self._arrived:
-            self._wait(lambda: self._next(topic) is not None)
-            if (found := self._next(topic)) is not None:
-                self._deliveries.remove(found)
+            if (found := self._wait(arrived=lambda: self._deliveries.take(topic))) is not None:
                 return found
-            others = (
-                ", ".join(str(each.topic) for each in self._deliveries if not each.path.startswith(PATH)) or "nothing"
-            )
+            others = ", ".join(self._deliveries.topics_left()) or "nothing"
             pytest.fail(f"no {topic} within {self.timeout_s:g} s; delivered: {others}; {self._state()}", pytrace=False)
 
     def discarded(self, topic: str) -> Job:
         """Waits for the next job with this topic that a rule has discarded, and returns it."""
-        found: list[Job] = []
+        unreported = self._discarded[topic]
 
-        def find() -> bool:
-            jobs = (job for job in self._current().read() if job.id not in self._reported)
-            found.extend(job for job in jobs if job.topic == topic and job.discard_reason)
-            return bool(found)
+        def find() -> Job | None:
+            if not unreported:
+                unreported.extend(job for job in self._current().read(discarded=topic) if job.id not in self._seen)
+                self._seen.update(job.id for job in unreported)
+            return unreported.popleft() if unreported else None
 
         with self._arrived:
-            if not self._wait(find):
+            if (found := self._wait(polled=find)) is None:
                 pytest.fail(f"no {topic} was discarded within {self.timeout_s:g} s; {self._state()}", pytrace=False)
-            self._reported.add(found[0].id)
-            return found[0]
+            return found
 
     def endpoint_url(self, tenant: str) -> str:
         """Returns the URL for a tenant's endpoint that the application under test adds itself."""
-        if not self._endpoints:
-            pytest.fail("define a session fixture outbox_endpoints that returns the customers' topics", pytrace=False)
+        self._need_endpoints()
         return self._listener.url + path_of(tenant)
 
     def add_endpoint(self, tenant: str, topics: Sequence[str] = ("*",)) -> str:
@@ -126,17 +125,11 @@ class Outbox:
 
     def received_by(self, tenant: str) -> list[Received]:
         """Waits until no job of this test waits for an endpoint of the tenant. Returns what they have answered 2xx."""
-        path = urlsplit(self.endpoint_url(tenant)).path
-
-        def settled() -> bool:
-            self._current().repair()
-            jobs = (job for job in self._current().read() if job.tenant == tenant)
-            return all(job.status in _FINISHED for job in jobs if is_endpoint(job.destination or ""))
-
+        self._need_endpoints()
         with self._arrived:
-            if not self._wait(settled):
+            if not self._wait_until_finished(tenant):
                 pytest.fail(f"jobs wait for {tenant} after {self.timeout_s:g} s; {self._state()}", pytrace=False)
-            return [each for each in self._accepted() if each.path.startswith(path)]
+            return self._deliveries.of_tenant(tenant)
 
     def fail_next(self, status: int = 500, *, times: int = 1) -> None:
         """Answers the next requests with this status."""
@@ -151,7 +144,7 @@ class Outbox:
     def nothing_waits(self) -> None:
         """Waits until every job of this test is delivered or discarded."""
         with self._arrived:
-            if not self._wait(lambda: all(job.status in _FINISHED for job in self._current().read())):
+            if not self._wait_until_finished(None):
                 pytest.fail(f"not everything is delivered after {self.timeout_s:g} s; {self._state()}", pytrace=False)
 
     def begin(self) -> None:
@@ -164,8 +157,10 @@ class Outbox:
                 self._replica.migrate()
                 _patiently(jobs.begin)
             self._planned.clear()
-            self._deliveries.clear()
-            self._reported.clear()
+            self._deliveries = Deliveries()
+            self._discarded.clear()
+            self._seen.clear()
+            self._next_poll_s = 0.0
             self._listener.forget()
             self._listener.behaviour = _Planned(self._keys, owns=self._owns, statuses=self._planned)
             self._jobs = jobs
@@ -191,16 +186,50 @@ class Outbox:
             raise RelayError("the test that requested this outbox has ended; request the fixture `outbox` again")
         return self._jobs
 
-    def _wait(self, done: Callable[[], bool]) -> bool:
-        give_up = time.monotonic() + self.timeout_s
-        while True:
-            with contextlib.suppress(errors.LockNotAvailable):
-                if done():
-                    return True
-                self._current().repair()
-            if time.monotonic() > give_up:
-                return False
-            self._arrived.wait(POLL_S)
+    def _need_endpoints(self) -> None:
+        if not self._endpoints:
+            pytest.fail("define a session fixture outbox_endpoints that returns the customers' topics", pytrace=False)
+
+    def _wait_until_finished(self, tenant: str | None) -> bool:
+        from_id = 0
+
+        def finished() -> bool:
+            nonlocal from_id
+            if tenant is not None:
+                self._current().repair()  # an unrouted job may be one for the tenant's endpoints
+            unfinished = self._current().unfinished(from_id, tenant)
+            from_id = unfinished or 0
+            return unfinished is None
+
+        return bool(self._wait(polled=finished))
+
+    def _wait(
+        self,
+        *,
+        arrived: Callable[[], _Result | None] = lambda: None,
+        polled: Callable[[], _Result | None] | None = None,
+    ) -> _Result | None:
+        """Returns the first true result of either function, or None after `timeout_s`.
+
+        `arrived` is called after each request. `polled` reads the database, so no request makes it run sooner.
+        """
+        give_up_s = time.monotonic() + self.timeout_s
+        # A test may call `delivered` for each of many jobs, and only a repair would be polled for.
+        poll_s = self._next_poll_s if polled is None else 0.0
+        while not (found := arrived()):
+            began_s = time.monotonic()
+            if began_s >= min(poll_s, give_up_s):
+                took_s = 0.0
+                with contextlib.suppress(errors.LockNotAvailable):
+                    if polled is not None and (found := polled()):
+                        break
+                    self._current().repair()
+                    took_s = time.monotonic() - began_s
+                if began_s >= give_up_s:
+                    return None
+                poll_s = self._next_poll_s = time.monotonic() + max(POLL_S, _PAUSE_FACTOR * took_s)
+            self._arrived.wait(min(poll_s, give_up_s) - time.monotonic())
+        return found
 
     def _owns(self, job_id: int | None, key: str | None) -> bool:
         while True:
@@ -211,16 +240,10 @@ class Outbox:
     def _record(self, received: Received) -> str:
         if not received.duplicate and self._owns(received.sequence, received.key):
             with self._arrived:
-                self._deliveries.append(received)
+                self._deliveries.add(received)
                 self._arrived.notify_all()
         # pytest shows it if the test fails.
         return received.as_text()
-
-    def _next(self, topic: str) -> Received | None:
-        return next((each for each in self._accepted() if each.topic == topic and not each.path.startswith(PATH)), None)
-
-    def _accepted(self) -> list[Received]:
-        return [each for each in self._deliveries if each.status and 200 <= each.status <= 299]
 
     def _state(self) -> str:
         """Says what is known about the jobs of this test."""

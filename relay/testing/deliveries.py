@@ -1,0 +1,46 @@
+"""The requests that the receiver of a test has got."""
+
+from collections import defaultdict, deque
+
+from relay.local.received import Received
+from relay.testing.endpoints import PATH, path_of
+
+
+class Deliveries:
+    """Keeps them by topic and by tenant, so that no method reads all of them. One thread at a time may use it."""
+
+    def __init__(self) -> None:
+        # The requests to destinations that `take` has not returned, by their place in the order of arrival.
+        self._left: dict[int, Received] = {}
+        self._count = 0
+        self._places: defaultdict[str | None, deque[int]] = defaultdict(deque)
+        self._of_tenants: defaultdict[str, list[Received]] = defaultdict(list)
+
+    def add(self, received: Received) -> None:
+        """Adds a request behind the others."""
+        accepted = received.status is not None and 200 <= received.status <= 299
+        if received.path.startswith(PATH):
+            if accepted:
+                self._of_tenants[_tenant_in(received.path)].append(received)
+            return
+        self._count += 1
+        self._left[self._count] = received
+        if accepted:
+            self._places[received.topic].append(self._count)
+
+    def take(self, topic: str) -> Received | None:
+        """Removes and returns the first one with this topic that a destination has answered 2xx."""
+        places = self._places[topic]
+        return self._left.pop(places.popleft()) if places else None
+
+    def topics_left(self) -> list[str]:
+        """The topic of each request to a destination that `take` has not returned."""
+        return [str(each.topic) for each in self._left.values()]
+
+    def of_tenant(self, tenant: str) -> list[Received]:
+        """Returns those that the tenant's endpoints have answered 2xx."""
+        return list(self._of_tenants[_tenant_in(path_of(tenant))])
+
+
+def _tenant_in(path: str) -> str:
+    return path.removeprefix(PATH).partition("/")[0]

@@ -1,0 +1,8 @@
+-- Returns the running jobs that are newer than the result of newest.sql, and whether each is for an endpoint.
+--
+-- locks   none.
+-- index   job_running.
+-- order   none.
+SELECT j.id, j.idempotency_key, starts_with(j.destination, 'ep.')
+  FROM outbox.job j
+ WHERE j.status = 'running' AND (j.id > %(newest_id)s OR j.created_at > %(newest_at)s)
