@@ -292,7 +292,7 @@ class Dispatcher:
     def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:
         """Frees the slot of an attempt, and settles its job."""
         queue.finish(job, result, now_s, self._rng.random())
-        self._slots.finish(queue, result.signal, now_s)
+        self._slots.finish(queue, result.signal, now_s, result.settlement.duration_s or 0.0)
         self._count_bytes(queue, -len(job.body))
         settlement = result.settlement
         if (newest := queue.open_requests.pop(job.key)) is not None:

@@ -50,10 +50,10 @@ class SharedSlots:
         """Whether `take_one` would succeed now."""
         return queue.spare_slots > 0 or self.rule.available(queue.account, now_s) > 0
 
-    def finish(self, queue: DestinationQueue, outcome: Signal, now_s: float) -> None:
-        """Gives back the slot of a request that has ended."""
+    def finish(self, queue: DestinationQueue, outcome: Signal, now_s: float, took_s: float = 0.0) -> None:
+        """Gives back the slot of a request that has ended after `took_s` seconds."""
         rule = self.rule
-        rule.record(queue.account, outcome, now_s)
+        rule.record(queue.account, outcome, now_s, took_s)
         rule.give_back(queue.account, 1)
         if rule.waiting:
             self._admit(now_s)

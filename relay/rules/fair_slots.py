@@ -7,16 +7,25 @@ standing:
 | standing  | its last attempt                                                |
 |-----------|-----------------------------------------------------------------|
 | answering | succeeded (`relay.rules.flow_control.signal`)                   |
+| slow      | succeeded, but its answers take more than a second on average   |
 | untried   | there was none                                                  |
 | faltering | failed, but one of the two before it succeeded                  |
 | failing   | failed otherwise                                                |
 
-**The first slot** of a destination may be any free one, with two exceptions. Faltering and failing destinations
-together get at most a quarter of the budget, and hold at most seven eighths together with the untried ones. The quarter
-does not count the slots that they had before they failed, or destinations that fail now and then could fill it for
-good. A destination that gets no first slot waits in the line of its standing, and the lines take turns. Each line is
-served in order, but that of the untried serves the latest first: any number of old backlogs may belong to receivers
-that hang.
+In that average, the last answer counts as much as all earlier ones together.
+
+**The first slot** of a destination may be any free one, within three bounds:
+
+| destinations                         | have together at most | which leaves                            |
+|--------------------------------------|-----------------------|-----------------------------------------|
+| faltering and failing                | a quarter             | a half for the slow ones                |
+| slow, faltering and failing          | three quarters        | an eighth for the untried ones          |
+| untried, slow, faltering and failing | seven eighths         | an eighth for those that answer quickly |
+
+The first two do not count the slots that a destination had before it failed, or destinations that fail now and then
+could fill them for good. A destination that gets no first slot waits in the line of its standing, and the lines take
+turns. Each line is served in order, but that of the untried serves the latest first: any number of old backlogs may
+belong to receivers that hang.
 
 **Further slots** never come from the last eighth.
 
@@ -25,6 +34,9 @@ that hang.
 | falters or fails                  | a quarter is free, and such destinations have got less than a quarter       |
 | has had an answer within a second | a quarter is free; beyond that, up to an equal share                        |
 | is any other                      | a quarter is free, and the others that do not fail hold less than a quarter |
+
+A slow destination also stays within the three quarters, and gets of their last eighth only up to an equal share among
+the slow ones. The equal share of any other is at least its part of an eighth, however many slow ones there are.
 
 **A crowd** is more than 16 faltering or failing destinations. Their attempts would keep the replica and the database
 busy, so each of them gets one slot at a time, and together they get 50 a second, not counting those that succeed. More
@@ -38,9 +50,10 @@ from typing import Literal
 
 from relay.rules.flow_control import Signal
 
-Standing = Literal["answering", "untried", "faltering", "failing"]
+Standing = Literal["answering", "slow", "untried", "faltering", "failing"]
 
 RECENT_S = 1.0
+SLOW_S = 1.0
 FALTERS = 2  # failures in a row
 CROWD_ABOVE = 16
 SLOTS_IN_CROWD = 4
@@ -61,7 +74,7 @@ class Account:
 
     __slots__ = (
         *("answered_s", "fails", "falters_left", "held", "held_of_quarter"),
-        *("name", "standing", "tenant", "waits"),
+        *("name", "slow", "standing", "takes_s", "tenant", "waits"),
     )
 
     def __init__(self, name: str, tenant: str = "") -> None:
@@ -73,6 +86,9 @@ class Account:
         self.standing: Standing = "untried"
         #: Whether the standing is faltering or failing.
         self.fails = False
+        self.slow = False
+        #: How long its answers take on average; None before the first.
+        self.takes_s: float | None = None
         #: Whether it is in line for its first slot.
         self.waits = False
         self.answered_s = -math.inf
@@ -96,11 +112,12 @@ class FairSlots:
         self._three_quarters = size - self._quarter
         self._quarter_left = self._quarter
         self._most = most_for_one(size)
-        self._held_untried = self._held_failing = 0
-        self._holders = self._failing = 0
+        self._eighth = size - self._most
+        self._held_untried = self._held_slow = self._held_failing = 0
+        self._holders = self._slow_holders = self._failing = 0
         # The line that was served longest ago comes first.
         self._lines: dict[Standing, OrderedDict[Account, None]] = {
-            standing: OrderedDict() for standing in ("answering", "untried", "faltering", "failing")
+            standing: OrderedDict() for standing in ("answering", "untried", "slow", "faltering", "failing")
         }
         self._round_left = self._slots_a_round
         self._next_round_s = -math.inf
@@ -119,7 +136,8 @@ class FairSlots:
     def take(self, account: Account, wanted: int, now_s: float) -> int:
         """Gives the destination up to `wanted` more slots, and returns how many. Without any slot it waits in line."""
         # The usual case comes first, since it runs for every job.
-        if not account.fails and now_s - account.answered_s <= RECENT_S and self.held + wanted <= self._three_quarters:
+        quick = account.standing == "answering" and now_s - account.answered_s <= RECENT_S
+        if quick and self.held + wanted <= self._three_quarters:
             self._count(account, wanted)
             return wanted
         granted = min(wanted, self.available(account, now_s))
@@ -139,14 +157,16 @@ class FairSlots:
         if account.held_of_quarter > account.held:
             self._set_part(account, account.held)
 
-    def record(self, account: Account, outcome: Signal, now_s: float) -> None:
+    def record(self, account: Account, outcome: Signal, now_s: float, took_s: float = 0.0) -> None:
         """Sets the standing of a destination by the outcome of an attempt, whose slot it still holds."""
         if outcome == "success":
             account.answered_s, account.falters_left = now_s, FALTERS
-            if account.standing != "answering":
+            account.takes_s = took_s if account.takes_s is None else (account.takes_s + took_s) / 2
+            standing: Standing = "slow" if account.takes_s > SLOW_S else "answering"
+            if account.standing != standing:
                 # So a crowd that recovers is not held to the pace of one that fails.
                 self._round_left += account.fails and self.crowded
-                self._stand(account, "answering")
+                self._stand(account, standing)
         elif outcome in {"failure", "outage"}:
             self._stand(account, "faltering" if account.falters_left else "failing")
             account.falters_left = max(0, account.falters_left - 1)
@@ -160,7 +180,7 @@ class FairSlots:
         """Takes a destination out of its line, and makes it untried. It keeps its slots."""
         if account.waits:
             self._leave_line(account)
-        account.answered_s, account.falters_left = -math.inf, 0
+        account.answered_s, account.falters_left, account.takes_s = -math.inf, 0, None
         self._stand(account, "untried")
 
     def admit(self, now_s: float) -> list[Account]:
@@ -194,18 +214,41 @@ class FairSlots:
             return False
         if standing == "answering":
             return True
-        if self._held_untried + self._held_failing >= self._most:
+        if self._held_untried + self._held_slow + self._held_failing >= self._most:
             return False
-        return standing == "untried" or (self._quarter_left > 0 and (self._round_left > 0 or not self.crowded))
+        if standing == "untried":
+            return True
+        if self._three_quarters_left() <= 0:
+            return False
+        return standing == "slow" or (self._quarter_left > 0 and (self._round_left > 0 or not self.crowded))
+
+    def _three_quarters_left(self) -> int:
+        """How many more slots the slow, faltering and failing destinations may get together."""
+        return self._three_quarters - self._held_slow - (self._quarter - self._quarter_left)
+
+    def _share_beside_slow(self, account: Account) -> int:
+        """The part of a destination in the eighth that slow ones leave; 0 if it is slow, or if none holds a slot."""
+        if account.slow or account.fails or not self._slow_holders:
+            return 0
+        return self._eighth // (self._holders - self._slow_holders + (not account.held))
 
     def _most_of(self, account: Account, now_s: float) -> int:
+        """How many slots the destination may hold."""
+        most = self._most_by_table(account, now_s)
+        if not account.slow:
+            return most
+        bound = account.held + self._three_quarters_left()
+        equal_share = self._three_quarters // (self._slow_holders + (not account.held))
+        return min(most, bound, max(bound - self._eighth, equal_share))
+
+    def _most_by_table(self, account: Account, now_s: float) -> int:
         """How many slots the destination may hold, by the table of further slots."""
         others = self.held - account.held
         ample = self._three_quarters - others
         if account.fails:
             return 0 if self.crowded else min(ample, account.held + self._quarter_left)
         if now_s - account.answered_s <= RECENT_S:
-            equal_share = self._most // (self._holders + (not account.held))
+            equal_share = max(self._most // (self._holders + (not account.held)), self._share_beside_slow(account))
             return max(ample, min(equal_share, self._most - others))
         if others - self._held_failing >= self._quarter:
             return 0
@@ -229,9 +272,13 @@ class FairSlots:
         before = account.held
         account.held += change
         self.held += change
-        self._holders += (account.held > 0) - (before > 0)
+        holders = (account.held > 0) - (before > 0)
+        self._holders += holders
         if account.fails:
             self._held_failing += change
+        elif account.slow:
+            self._held_slow += change
+            self._slow_holders += holders
         elif account.standing == "untried":
             self._held_untried += change
 
@@ -239,7 +286,7 @@ class FairSlots:
         held, fails = account.held, standing in {"faltering", "failing"}
         self._count(account, -held)
         self._failing += fails - account.fails
-        account.standing, account.fails = standing, fails
+        account.standing, account.fails, account.slow = standing, fails, standing == "slow"
         self._count(account, held)
         if not fails:
             self._set_part(account, 0)

@@ -3,10 +3,11 @@
 This is `relay.rules.fair_slots` with two additions.
 
 **A tenant has a limit** for all its endpoints together. While less than a quarter of the slots is free, the limit is no
-more than an equal share for each tenant that holds slots or waits for one.
+more than an equal share for each tenant that holds slots or waits for one. Slow endpoints of other tenants do not
+bring that share below a part of the eighth that they leave.
 
 **A tenant has one place in line**, however many endpoints it has. Its other endpoints wait behind that one, and get no
-further slots meanwhile. Endpoints that fail have a second place, since their line is slow.
+further slots meanwhile. Endpoints that fail have a second place and slow ones a third, since their lines move slowly.
 """
 
 from relay.rules.fair_slots import Account, FairSlots
@@ -15,13 +16,18 @@ from relay.rules.fair_slots import Account, FairSlots
 _ROUNDS_AT_ONCE = 10
 
 
+def _place(account: Account) -> tuple[bool, bool]:
+    """Which of its tenant's places in line an endpoint needs."""
+    return account.fails, account.slow
+
+
 class _Tenant:
     __slots__ = ("behind", "held", "in_line")
 
     def __init__(self) -> None:
         self.held = 0
-        # The endpoints that have the tenant's places in the lines of all tenants, by whether they fail.
-        self.in_line: dict[bool, Account] = {}
+        # The endpoints that have the tenant's places in the lines of all tenants, by `_place`.
+        self.in_line: dict[tuple[bool, bool], Account] = {}
         # Those that wait for such a place, or for the tenant to be below its limit.
         self.behind: dict[Account, None] = {}
 
@@ -47,7 +53,7 @@ class TenantSlots(FairSlots):
         if room := self._room(account):
             granted = super().take(account, min(wanted, room), now_s)
             if account.waits:
-                self._tenant(account).in_line[account.fails] = account
+                self._tenant(account).in_line[_place(account)] = account
             return granted
         if not account.held:
             account.waits, self._tenant(account).behind[account] = True, None
@@ -68,7 +74,7 @@ class TenantSlots(FairSlots):
             for account in list(tenant.behind):
                 if self._room(account):
                     del tenant.behind[account]
-                    tenant.in_line[account.fails] = account
+                    tenant.in_line[_place(account)] = account
                     self._lines[account.standing][account] = None
         self._moving.clear()
 
@@ -76,10 +82,10 @@ class TenantSlots(FairSlots):
         """How many more slots the tenant may take for this endpoint. A place in line counts as a slot."""
         most = self._limit
         if self.held > self._three_quarters:
-            most = min(most, max(1, self._most // len(self._tenants)))
+            most = min(most, max(1, self._most // len(self._tenants), self._share_beside_slow(account)))
         if (tenant := self._tenants.get(account.tenant)) is None:
             return most
-        return 0 if account.fails in tenant.in_line else max(0, most - tenant.held - len(tenant.in_line))
+        return 0 if _place(account) in tenant.in_line else max(0, most - tenant.held - len(tenant.in_line))
 
     def _count(self, account: Account, change: int) -> None:
         super()._count(account, change)
@@ -94,7 +100,7 @@ class TenantSlots(FairSlots):
             account.waits = False
             self.waiting -= 1
         else:
-            del tenant.in_line[account.fails]
+            del tenant.in_line[_place(account)]
             super()._leave_line(account)
         self._review(account.tenant, tenant)
 

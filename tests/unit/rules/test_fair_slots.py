@@ -102,6 +102,53 @@ def test_beside_a_crowd_a_destination_starts_with_few_slots() -> None:
     assert slots.take(idle, 60, LATER_S) == 60
 
 
+def answered_in(slots: FairSlots, *durations_s: float) -> Account:
+    """A destination without a slot, whose answers took so long. The last came at the time 0."""
+    account = Account("")
+    for took_s in durations_s:
+        slots.record(account, "success", 0.0, took_s)
+    return account
+
+
+@pytest.mark.parametrize(
+    ("durations_s", "standing"),
+    [
+        ((1.0,), "answering"),
+        ((1.1,), "slow"),
+        ((0.1, 1.5), "answering"),
+        ((0.1, 10), "slow"),
+        ((10, 0.1), "slow"),
+        ((10, 0.1, 0.1, 0.1, 0.1), "answering"),
+    ],
+)
+def test_a_destination_is_slow_by_the_average_of_its_last_answers(
+    durations_s: tuple[float, ...], standing: str
+) -> None:
+    assert answered_in(FairSlots(8), *durations_s).standing == standing
+
+
+@pytest.mark.parametrize("number", [1, 3, 200, 5_000])
+def test_any_number_of_slow_destinations_get_three_quarters(number: int) -> None:
+    slots = FairSlots(800)
+    assert sum(slots.take(answered_in(slots, 10), 1_000, 0.0) for _ in range(number)) == 600
+
+
+def test_slow_and_failing_destinations_leave_an_eighth_each_to_untried_and_answering_ones() -> None:
+    slots = FairSlots(800)
+    assert slots.take(after(slots, "failure"), 150, 0.0) == 150
+    assert sum(slots.take(answered_in(slots, 10), 16, 0.0) for _ in range(5_000)) == 450
+    assert slots.take(after(slots, "failure"), 1, 0.0) == 0
+    assert sum(slots.take(Account(""), 1, 0.0) for _ in range(5_000)) == 100
+    assert sum(slots.take(after(slots, "success"), 1, 0.0) for _ in range(5_000)) == 100
+
+
+def test_beside_many_slow_destinations_one_that_answers_gets_an_eighth() -> None:
+    slots = FairSlots(800)
+    for _ in range(1_000):
+        slots.take(answered_in(slots, 10), 1, 0.0)
+    assert slots.take(after(slots, "success"), 1_000, 0.0) == 100
+
+
 @pytest.mark.parametrize("outcome", ["neutral", "shortage"])
 def test_a_fault_of_the_replica_changes_no_standing(outcome: Signal) -> None:
     slots = FairSlots(8)
@@ -121,13 +168,17 @@ def test_a_forgotten_destination_leaves_its_line_and_the_crowd() -> None:
 
 @dataclass(frozen=True)
 class Kind:
-    """From tick `first` on, so many destinations have endless backlogs. Each attempt takes `ticks`."""
+    """From tick `first` on, so many destinations have endless backlogs. Each attempt takes `ticks`.
+
+    The rule is told in turn that the attempts took `durations_s`.
+    """
 
     number: int
     first: int
     max_in_flight: int
     ticks: int
     outcomes: tuple[Signal, ...]
+    durations_s: tuple[float, ...] = (0.0,)
 
 
 @dataclass
@@ -148,8 +199,9 @@ class Simulation:
         """Ends the requests that are due. Whoever has ended one asks again at once, and then all others do."""
         now_s = self.tick * ROUND_S
         for account in self.ending.pop(self.tick, []):
-            outcomes = self.kind_of[account].outcomes
-            self.slots.record(account, outcomes[self.ended[account] % len(outcomes)], now_s)
+            kind, ended = self.kind_of[account], self.ended[account]
+            took_s = kind.durations_s[ended % len(kind.durations_s)]
+            self.slots.record(account, kind.outcomes[ended % len(kind.outcomes)], now_s, took_s)
             self.ended[account] += 1
             self.slots.give_back(account, 1)
             self._admit(now_s)
@@ -178,6 +230,8 @@ class Simulation:
             assert sum(each.held for each in self.kind_of if each.standing != "answering") <= size - size // 8
         if requests and account.fails:
             assert sum(each.held_of_quarter for each in self.kind_of) <= size // 4
+        if requests and (account.slow or account.fails):
+            assert sum(each.held if each.slow else each.held_of_quarter for each in self.kind_of) <= size - size // 4
         if requests and account.held > 1:
             assert self.slots.held <= size - size // 8
 
@@ -190,6 +244,7 @@ KINDS = st.builds(
     max_in_flight=st.sampled_from([1, 3, 64]),
     ticks=st.integers(1, 5),
     outcomes=st.lists(st.sampled_from(["success", "failure"]), min_size=1, max_size=4).map(tuple),
+    durations_s=st.lists(st.sampled_from([0.0, 1.5, 10.0]), min_size=1, max_size=4).map(tuple),
 )
 
 
@@ -199,8 +254,8 @@ KINDS = st.builds(
 def test_nobody_starves(size: int, kinds: list[Kind]) -> None:
     """Each destination is served again and again, and each time within a bound."""
     simulation = Simulation(FairSlots(size), kinds)
-    # Some slot becomes free within the longest attempt, and a line gets at least every fourth.
-    bound = 4 * len(simulation.kind_of) * max(each.ticks for each in kinds) + 20
+    # Some slot becomes free within the longest attempt, and a line gets at least every fifth.
+    bound = 5 * len(simulation.kind_of) * max(each.ticks for each in kinds) + 20
     for _ in range(3):
         before, until = simulation.ended.copy(), simulation.tick + bound
         while any(simulation.ended[each] == before[each] for each in simulation.kind_of):
@@ -215,3 +270,12 @@ def test_destinations_that_answer_come_to_equal_shares(size: int, arrivals: list
     for _ in range(30):
         simulation.step()
     assert min(each.held for each in simulation.kind_of) >= (size - size // 8) // len(arrivals)
+
+
+@settings(derandomize=True, deadline=None, max_examples=20)
+@given(size=st.integers(40, 200), arrivals=st.lists(st.integers(0, 10), min_size=2, max_size=8))
+def test_slow_destinations_come_to_equal_shares(size: int, arrivals: list[int]) -> None:
+    simulation = Simulation(FairSlots(size), [Kind(1, first, 1_000, 2, ("success",), (10.0,)) for first in arrivals])
+    for _ in range(30):
+        simulation.step()
+    assert min(each.held for each in simulation.kind_of) >= (size - size // 4) // len(arrivals)

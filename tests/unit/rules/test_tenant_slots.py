@@ -67,6 +67,34 @@ def test_an_endpoint_that_answers_does_not_wait_behind_its_tenants_failing_one()
     assert slots.take(Account("answers", failing[-1].tenant), 1, 0.0) == 1
 
 
+def slow_tenants(slots: TenantSlots, number: int) -> list[Account]:
+    """Each has one endpoint that has just answered after 10 s, and asks for ten slots."""
+    accounts = [Account(f"slow-{each}", f"slow-{each}") for each in range(number)]
+    for account in accounts:
+        slots.record(account, "success", 0.0, 10.0)
+        slots.take(account, 10, 0.0)
+    return accounts
+
+
+@pytest.mark.parametrize("number", [200, 2_000])
+def test_slow_tenants_leave_a_new_one_a_slot_and_after_an_answer_all_it_wants(number):
+    slots, healthy = TenantSlots(512, 64), Account("healthy", "healthy")
+    slow_tenants(slots, number)
+    assert slots.held == 384
+
+    assert slots.take(healthy, 4, 0.0) == 1
+    slots.record(healthy, "success", 0.0, 0.01)
+    assert slots.take(healthy, 15, 0.0) == 15
+
+
+def test_an_endpoint_that_answers_does_not_wait_behind_its_tenants_slow_one():
+    slots = TenantSlots(512, 64)
+    slow = slow_tenants(slots, 2_000)[-1]
+    assert slow.waits
+
+    assert slots.take(Account("answers", slow.tenant), 1, 0.0) == 1
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_no_limit_is_passed_and_everybody_in_line_is_served_in_the_end(seed):
     rng, now_s = random.Random(seed), 0.0
@@ -74,7 +102,7 @@ def test_no_limit_is_passed_and_everybody_in_line_is_served_in_the_end(seed):
     accounts = [each for tenant in range(6) for each in endpoints(f"t{tenant}", rng.randint(1, 8))]
 
     def finish(account: Account, outcome) -> None:
-        slots.record(account, outcome, now_s)
+        slots.record(account, outcome, now_s, rng.choice([0.0, 0.0, 3.0]))
         slots.give_back(account, 1)
 
     for _ in range(1_000):
