@@ -9,11 +9,12 @@ from pathlib import Path, PurePosixPath
 from relay.rules.connection_budget import ConnectionBudget, connection_budget
 
 
-def obtain_budget(setting: int | None, *, pool_size: int) -> ConnectionBudget:
+def obtain_budget(setting: int | None, *, pool_size: int, endpoints: bool = False) -> ConnectionBudget:
     """Raise the soft limit of open files as far as the budget needs and the system allows; return the budget."""
     memory = memory_bytes()
     wanted = connection_budget(setting, files=None, memory_bytes=memory, pool_size=pool_size)
-    return connection_budget(setting, files=_raise_files(wanted.files_wanted), memory_bytes=memory, pool_size=pool_size)
+    files = _raise_files(wanted.files_wanted)
+    return connection_budget(setting, files=files, memory_bytes=memory, pool_size=pool_size, endpoints=endpoints)
 
 
 def _raise_files(wanted: int) -> int | None:

@@ -26,7 +26,6 @@ from relay.http.sender import Sender
 from relay.model.destination import Destination
 from relay.operator.endpoints.catalogue import unserved
 from relay.operator.registry import Destinations
-from relay.rules.connection_budget import LEAST
 from relay.runtime.loop import Loop
 from relay.runtime.reload import Reloader
 from relay.runtime.replica import Replica
@@ -60,10 +59,10 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
     name = f"relay {locked_by[-_NAME_BYTES:]}"
     database = open_pool(settings, name, on_event_lost=lambda why: _report_lost_event(replica, why))
-    budget = obtain_budget(settings.replica.connection_budget, pool_size=settings.database.pool_size)
-    # Endpoints have half of the budget, and can take nothing of the other half.
-    endpoint_sender = EndpointSender(max(LEAST, budget.size // 2)) if settings.endpoints.is_present else None
-    sender = Sender(endpoint_sender.pool.size if endpoint_sender else budget.size)
+    setting, endpoints = settings.replica.connection_budget, settings.endpoints
+    budget = obtain_budget(setting, pool_size=settings.database.pool_size, endpoints=endpoints.is_present)
+    endpoint_sender = EndpointSender(budget.part) if endpoints.is_present else None
+    sender = Sender(budget.part)
     traces = otlp.traces(locked_by, continued=settings.tracing.attempts == "child")
     replica = Replica(
         settings,
@@ -89,7 +88,7 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
             for skipped_name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=skipped_name, why=why)
             await retried(lambda: _check_registry(database, settings, destinations, skipped.keys()))
-            for why in budget.warnings(settings.replica.connection_budget, destinations):
+            for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
                 event(logging.WARNING, "connection_budget_low", why=why)
             watchdog.forward_to(lambda number: _stop(replica, number))
             reload_on_change(replica, sender, database, Configuration(settings, destinations))

@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 
 from tests.conftest import Connection
+from tests.support.endpoints import enable
 from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.replica import PATIENCE_S, Installation
 from tests.support.table import rows, until, value
@@ -74,6 +75,17 @@ async def test_many_more_busy_destinations_than_slots_all_get_their_jobs_in_orde
         lane = each.path, each.headers["Relay-Entity-Key"]
         assert each.sequence > last.get(lane, 0)
         last[lane] = each.sequence
+
+
+async def test_with_endpoints_the_replica_and_check_warn_of_a_destination_that_needs_more_than_its_half(
+    installation: Installation, receiver: Receiver
+) -> None:
+    shop = {"url": receiver.url(), "max_in_flight": 71}
+    await enable(installation, destinations={"shop": shop}, replica={"connection_budget": 160})
+    warning = "shop has a max_in_flight of 71, but one destination gets at most 70 of a budget of 160"
+    assert warning in (await installation.command("check", "--json")).output
+    [logged] = (await installation.start()).logged("connection_budget_low")
+    assert warning in logged["why"]
 
 
 @linux

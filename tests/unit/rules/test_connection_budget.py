@@ -33,6 +33,21 @@ def test_the_sockets_of_a_budget_leave_files_for_the_database_and_the_rest() -> 
         assert size + extra_sockets(size) + 20 + 64 <= files
 
 
+def test_with_endpoints_a_destination_is_compared_with_half_of_the_budget() -> None:
+    budget = connection_budget(160, files=None, memory_bytes=1 << 40, pool_size=4, endpoints=True)
+    assert budget.warnings(160, [Destination("mail", "", max_in_flight=70)]) == []
+    [wide] = budget.warnings(160, [Destination("mail", "", max_in_flight=71)])
+    assert "mail has a max_in_flight of 71, but one destination gets at most 70 of a budget of 160" in wide
+    assert wide.endswith("; destinations and endpoints have 80 each")
+
+
+def test_an_endpoint_is_compared_with_the_other_half() -> None:
+    budget = connection_budget(160, files=None, memory_bytes=1 << 40, pool_size=4, endpoints=True)
+    assert budget.warnings(160, [], endpoint_in_flight=70) == []
+    [wide] = budget.warnings(160, [], endpoint_in_flight=71)
+    assert wide.startswith("endpoints.max_in_flight is 71, but one endpoint gets at most 70 of a budget of 160")
+
+
 def test_the_limit_that_a_warning_advises_is_enough() -> None:
     budget = connection_budget(2_000, files=1_024, memory_bytes=1 << 40, pool_size=4)
     setting, wide = budget.warnings(2_000, [Destination("shop", ""), Destination("mail", "", max_in_flight=800)])
