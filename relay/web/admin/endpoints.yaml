@@ -162,7 +162,9 @@ paths:
     get:
       operationId: listEndpointJobs
       summary: The jobs of a tenant's endpoints, newest first
-      description: One request scans at most 5,000 jobs, so a page can be short or empty. Continue until `cursor` is null.
+      description: >-
+        One request scans at most 5,000 jobs, or twice as many with a time range, so a page can be short or empty.
+        Continue until `cursor` is null.
       tags: *tenants
       parameters:
         - *tenant

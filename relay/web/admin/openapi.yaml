@@ -126,8 +126,9 @@ paths:
       summary: Jobs in any status
       description: >-
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
-        destination, entity and id. One request examines at most 10,000 jobs (2,500 with `error`). If it stops early,
-        `complete` is false, and the page can be short or empty. Continue until `cursor` is null.
+        destination, entity and id. One request examines at most 10,000 jobs (2,500 with `error`), or twice as many
+        with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue until
+        `cursor` is null.
       parameters:
         - name: status
           in: query

@@ -258,6 +258,8 @@ class AdminService:
 
     async def ping(self, destination: str, *, actor: str, why: str | None = None) -> Pinged:
         """Sends a test delivery from this replica. Raises RelayError for an unknown destination."""
+        # A request cannot be taken back, so a text that would keep it out of the audit log is refused first.
+        await self._database.transact(("storable", {"actor": actor, "why": why}))
         pinged = await ping(self._destinations.values(), destination)
         await record(self._database, pinged, actor=actor, why=why)
         return pinged

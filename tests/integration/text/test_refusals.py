@@ -73,6 +73,14 @@ async def test_the_dashboard_names_the_name_of_the_login(world: World) -> None:
     assert f"the name given at the login: {REFUSAL}" in text(answer)
 
 
+async def test_a_ping_that_cannot_be_recorded_is_not_sent(world, receiver, monkeypatch):
+    destinations = world.dashboard.destinations
+    monkeypatch.setitem(destinations, "billing", replace(destinations["billing"], url=receiver.url()))
+    for why, code, requests in (("Ada’s wish", 400, 0), ("Ada's wish", 200, 1)):
+        answer = await world.admin.post("/admin/api/v1/destinations/billing/ping", json={"why": why})
+        assert (answer.status_code, len(receiver.arrivals)) == (code, requests)
+
+
 async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: World) -> None:
     written = r'{"path": "$.a", "in": ["\u2019", "\ud800", "\u0000"]}'
     shown = written.replace(r"\u2019", "’")
