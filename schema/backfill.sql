@@ -357,7 +357,7 @@ $$;
 COMMENT ON FUNCTION outbox.copy_missing_jobs IS 'Copies jobs to a registered destination that is being backfilled.';
 
 -- Gives the destination's own jobs `ids` their place among the copies. A job keeps its state, its content and its
--- failed attempts. If it was ever claimed, logs and receivers know its old id, so the audit log records the move.
+-- history. If it was ever claimed, logs and receivers know its old id, so the audit log records the move.
 --
 -- The destination is paused and none of its jobs runs, so no replica has these ids.
 CREATE FUNCTION outbox.move_jobs(destination text, ids bigint[], actor text) RETURNS void
@@ -385,6 +385,12 @@ AS $$
            SET job_id = r.new_id
           FROM removed r
          WHERE a.job_id = ANY (ids) AND a.job_id = r.old_id
+    ),
+    kept AS (
+        UPDATE outbox.delivery d
+           SET job_id = r.new_id
+          FROM removed r
+         WHERE d.job_id = ANY (ids) AND d.job_id = r.old_id
     )
     INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)
     SELECT move_jobs.actor, 'move', r.new_id, move_jobs.destination,

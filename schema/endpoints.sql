@@ -106,6 +106,7 @@ COMMENT ON TABLE outbox.endpoint IS 'A destination that a tenant owns. Applicati
 CREATE TABLE outbox.endpoint_chore (
     name     text        NOT NULL,
     added_at timestamptz NOT NULL DEFAULT clock_timestamp(),
+    retry    boolean     NOT NULL DEFAULT false, -- it also makes the jobs due that had failed by `added_at`
     CONSTRAINT endpoint_chore_pkey PRIMARY KEY (name, added_at)
 );
 

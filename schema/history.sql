@@ -1,4 +1,4 @@
--- What has happened to jobs and destinations: failed attempts, and the audit log.
+-- What has happened to jobs and destinations: failed attempts, earlier deliveries, and the audit log.
 --
 -- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
 
@@ -58,6 +58,43 @@ CREATE TRIGGER attempt_forget AFTER INSERT ON outbox.attempt
     FOR EACH ROW
     WHEN (NEW.claim > 50)
     EXECUTE FUNCTION outbox.forget_attempts();
+
+
+-- Earlier deliveries
+--
+-- A job's own row has its latest delivery. A statement that makes a delivered job pending copies that here first, so a
+-- job that is sent once writes no row.
+
+CREATE TABLE outbox.delivery (
+    job_id       bigint      NOT NULL,
+    delivered_at timestamptz NOT NULL,
+    attempt      integer     NOT NULL,
+    status       integer,          -- the HTTP status; NULL, like the duration, if the replica did not record it
+    duration_s   double precision,
+    CONSTRAINT delivery_pkey PRIMARY KEY (job_id, delivered_at)
+);
+
+COMMENT ON TABLE outbox.delivery IS
+    'The earlier deliveries of jobs that were resent, redriven or replayed. They are deleted with their job.';
+
+-- A foreign key would search this table for every deleted job. The trigger does so only for one that was sent again,
+-- whoever deletes it.
+CREATE FUNCTION outbox.forget_deliveries() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+BEGIN
+    DELETE FROM outbox.delivery d WHERE d.job_id = OLD.id;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER job_forget AFTER DELETE ON outbox.job
+    FOR EACH ROW
+    WHEN (OLD.redrive)
+    EXECUTE FUNCTION outbox.forget_deliveries();
 
 
 -- The audit log

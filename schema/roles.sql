@@ -54,6 +54,7 @@ GRANT SELECT, INSERT, UPDATE         ON outbox.destination     TO outbox_relay;
 GRANT SELECT, INSERT,         DELETE ON outbox.routing_failure TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.expiry          TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt         TO outbox_relay;
+GRANT SELECT, INSERT,         DELETE ON outbox.delivery        TO outbox_relay;
 GRANT SELECT, INSERT                 ON outbox.operation       TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.replica         TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.sample          TO outbox_relay;

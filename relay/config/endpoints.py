@@ -132,8 +132,8 @@ class EndpointsSection(Section):
     """What endpoints get although it tells about you: `trace_context`, the jobs' own `headers`, and `sequence`, the
     header from which a customer can compute your total volume."""
     tests_per_hour: Annotated[int, Field(ge=0, le=1_000_000), Number] = 60
-    """Maximum number of test events that a tenant can start in an hour, over all replicas. The probe that a failing
-    endpoint gets at once when it is resumed or saved counts as one."""
+    """Maximum number of test events that a tenant can start in an hour, over all replicas. A retry counts as one, and
+    so does a change that ends a wait: resuming a failing endpoint, or saving its URL or headers."""
     resends_per_hour: Annotated[int, Field(ge=0, le=100_000_000), Number] = 10_000
     """Maximum number of jobs that a tenant can have sent again in an hour, over all replicas."""
 

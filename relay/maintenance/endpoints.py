@@ -4,23 +4,27 @@ import math
 import random
 import time
 from collections.abc import Callable
+from datetime import datetime
 
 from relay.config.sections import RetentionSection
+from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.store.discards import Discards
 from relay.database.store.jobs import Store
 from relay.model.discard import Discard
 from relay.model.endpoint import EndpointPolicy
+from relay.operator.endpoints import backlog
 
 _BATCH = 500
 # The pause between two looks for what has lapsed is this many times `sweep_s`.
 _IDLE_FACTOR = 12
 # Old jobs that were running, locked or scheduled are passed over until the search starts again at the oldest job.
 _RESTART_S = 3_600.0
+_WHY_RETRIED = "its endpoint was retried or changed"
 
 
 class EndpointKeeper:
-    """Two loops. The audit log names `actor` for an endpoint that they disable."""
+    """Two loops. The audit log names `actor` for an endpoint that they disable, and for a job that they retry."""
 
     def __init__(
         self,
@@ -41,11 +45,12 @@ class EndpointKeeper:
         self._actor = actor
         self._rng = rng
         self._chores_up_to = ""
+        self._retrying: backlog.Walk | None = None
         self._read_up_to = 0
         self._restart_s = 0.0
 
     async def do_chores(self) -> float:
-        """Discards jobs of a deleted endpoint, or unblocks the lanes of one whose `on_dead` has become `skip`.
+        """Discards jobs of a deleted endpoint, retries jobs, or unblocks lanes after `on_dead` has become `skip`.
 
         Its loop sleeps until a poll finds a chore.
         """
@@ -53,7 +58,15 @@ class EndpointKeeper:
         if not found:
             self._chores_up_to = ""
             return math.inf
-        [(name, on_dead, added)] = found
+        [(name, on_dead, added, retry_asked_at)] = found
+        if on_dead is not None and retry_asked_at is not None:
+            try:
+                if await self._retry(name, retry_asked_at):
+                    return 0.0
+            except CONFLICTS:
+                # The chore stays, and those of other endpoints do not wait for the locked job.
+                self._chores_up_to = name
+                return 0.0
         if on_dead is None:
             [jobs] = await self._database.transact(("endpoint_waiting", {"name": name, "limit": _BATCH}))
             changed = len(await self._discards.end([Discard(id_, name, key, "endpoint deleted") for id_, key in jobs]))
@@ -63,6 +76,16 @@ class EndpointKeeper:
             await self._database.transact(("endpoint_chore_done", {"name": name, "added": added}))
             self._chores_up_to = name
         return 0.0
+
+    async def _retry(self, name: str, asked_at: datetime) -> bool:
+        """Makes the next batch of jobs due. Returns whether there may be more."""
+        walk = self._retrying
+        if walk is None or (walk.destination, walk.began) != (name, asked_at):
+            walk = backlog.Walk(name, asked_at)
+        async with self._database.transaction() as transaction:
+            batch = await backlog.retry_batch(transaction, walk, actor=self._actor, why=_WHY_RETRIED)
+        self._retrying = batch.rest
+        return batch.rest is not None
 
     async def end_lapsed(self) -> float:
         """Disables endpoints that were paused for too long, and discards their oldest jobs."""

@@ -18,7 +18,16 @@ from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
 from relay.rules.endpoint_why import EndpointCondition
 from relay.rules.redrive import CANCELLABLE
-from relay.rules.why import DisabledEndpoint, FailedAttempt, Holder, JobState, LastOperation, why, why_of_endpoint
+from relay.rules.why import (
+    DisabledEndpoint,
+    EarlierDelivery,
+    FailedAttempt,
+    Holder,
+    JobState,
+    LastOperation,
+    why,
+    why_of_endpoint,
+)
 
 # How many rows of each index a search by key scans, and how many jobs it returns; see find.sql.
 REACH = 100_000
@@ -27,6 +36,8 @@ _AHEAD_CAP = 10_000
 _RESPONSE_BYTES = 4_096
 # How many operations on a job are shown, the newest.
 _OPERATIONS = 100
+#: The same for its earlier deliveries.
+DELIVERIES = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,9 +168,10 @@ class Jobs:
         return found[0].into(EndpointCondition) if found else None
 
     async def _states(self, ids: Sequence[int]) -> list[JobState]:
-        found, attempts, disabled = await self._database.transact(
+        found, attempts, deliveries, disabled = await self._database.transact(
             ("show", {"ids": list(ids), "cap": _AHEAD_CAP}),
             ("attempts", {"ids": list(ids), "response_bytes": _RESPONSE_BYTES}),
+            ("deliveries", {"ids": list(ids), "most": DELIVERIES}),
             ("missed_by", {"ids": list(ids)}),
         )
         failures: dict[int, list[FailedAttempt]] = {}
@@ -169,7 +181,11 @@ class Jobs:
         missed_by: dict[int, list[DisabledEndpoint]] = {}
         for row in disabled:
             missed_by.setdefault(row.id, []).append(row.into(DisabledEndpoint))
-        return [replace(_state(row, failures.get(row.id, [])), missed_by=missed_by.get(row.id, [])) for row in found]
+        earlier: dict[int, list[EarlierDelivery]] = {}
+        for row in deliveries:
+            earlier.setdefault(row.job_id, []).append(row.into(EarlierDelivery))
+        states = [_state(row, failures.get(row.id, []), earlier.get(row.id, [])) for row in found]
+        return [replace(each, missed_by=missed_by.get(each.id, [])) for each in states]
 
     async def _contents(self, ids: Sequence[int]) -> dict[int, Content]:
         [found] = await self._database.transact(("body", {"ids": list(ids)}))
@@ -202,8 +218,8 @@ def readable(data: bytes, *, cut: bool = False) -> tuple[str | None, str | None]
         return None, base64.b64encode(data).decode()
 
 
-def _state(row: Row, failures: list[FailedAttempt]) -> JobState:
+def _state(row: Row, failures: list[FailedAttempt], earlier: list[EarlierDelivery]) -> JobState:
     """Converts a row of show.sql."""
     holder = None if row.holder_id is None else row.into(Holder, prefix="holder_")
     operation = None if row.operation_at is None else row.into(LastOperation, prefix="operation_")
-    return row.into(JobState, holder=holder, operation=operation, failures=failures)
+    return row.into(JobState, holder=holder, operation=operation, failures=failures, earlier_deliveries=earlier)

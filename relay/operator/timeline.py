@@ -29,10 +29,10 @@ def timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[M
     if job.scheduled_at and (job.attempts or job.due_in_s <= 0):
         moments.append(Moment(job.scheduled_at, "became due as scheduled"))
     moments += [_failed(each) for each in job.failures]
+    moments += [_delivered(d.delivered_at, d.attempt, d.status, d.duration_s) for d in job.earlier_deliveries]
     moments += [_operated(each) for each in operations]
     if job.status == "done":
-        answer = f", answered {job.answer}" if job.answer else ""
-        moments.append(Moment(job.finished_at, f"attempt {job.attempts} delivered it{answer}", job.duration_s))
+        moments.append(_delivered(job.finished_at, job.attempts, job.answer, job.duration_s))
     elif job.status == "dead":
         moments.append(Moment(job.finished_at, "became a dead letter"))
     elif job.discard_reason is not None:
@@ -41,6 +41,11 @@ def timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[M
         moments.append(Moment(job.finished_at, "discarded"))
     moments.sort(key=lambda each: each.at or job.created_at)
     return moments if job.finished_at else [*moments, Moment(None, why)]
+
+
+def _delivered(at: datetime | None, attempt: int, status: int | None, duration_s: float | None) -> Moment:
+    answer = f", answered {status}" if status else ""
+    return Moment(at, f"attempt {attempt} delivered it{answer}", duration_s)
 
 
 def _failed(each: FailedAttempt) -> Moment:

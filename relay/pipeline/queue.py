@@ -77,7 +77,11 @@ class DestinationQueue:
         self._follow_probing()
 
     def _follow_probing(self) -> None:
-        if self.destination.tenancy is not None and self.destination.tenancy.probing:
+        """An endpoint is loaded only if its row allows a request, so a wait that is left in memory ends."""
+        if self.destination.tenancy is None:
+            return
+        self.flow.end_wait(time.monotonic())
+        if self.destination.tenancy.probing:
             self.flow.probe()
 
     @property
@@ -221,7 +225,10 @@ class DestinationQueue:
             self._last_failure = now_s, result.settlement.failure
         elif result.settlement.status == "done":
             self._delivered_s = now_s
-        if self.destination.tenancy is not None:
+        if (tenancy := self.destination.tenancy) is not None:
+            # The row ignores the answer to a former version, so no retry or change would end a wait for it.
+            if (health := result.settlement.health) is not None and health.version != tenancy.version:
+                self.flow.end_wait(now_s)
             return  # a customer's outage is nothing for the operator's log
         state = self.flow.state(now_s)
         if state == "open" and not self._breaker_reported:

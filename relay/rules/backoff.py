@@ -20,3 +20,8 @@ def delay_s(policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float 
     scheduled_s = min(policy.base_s * growth, policy.cap_s) if policy.base_s else 0.0
     asked_s = min(retry_after_s or 0.0, policy.retry_after_cap_s)
     return max(scheduled_s, asked_s) * (1.0 + policy.jitter * rng)
+
+
+def schedule_s(policy: RetryPolicy, max_attempts: int) -> list[float]:
+    """Returns the delays between a job's attempts, without jitter."""
+    return [delay_s(policy, attempt, 0.0) for attempt in range(1, max_attempts)]

@@ -70,6 +70,16 @@ class DisabledEndpoint:
 
 
 @dataclass(frozen=True, slots=True)
+class EarlierDelivery:
+    """A delivery after which the job was resent, redriven or replayed. `status` is that of the HTTP response."""
+
+    attempt: int
+    delivered_at: datetime
+    status: int | None
+    duration_s: float | None
+
+
+@dataclass(frozen=True, slots=True)
 class JobState:
     """A row of `outbox.job`, with everything that decides when the job is sent.
 
@@ -77,7 +87,7 @@ class JobState:
     holds the lane, which can be this one; None for a job in no lane. `failures` are in the order they happened. A
     delivered job has the HTTP status of the `answer` and the duration of the attempt. `discard_reason` is the rule that
     has discarded it. No rule applies to a `revived` job, which was replayed or redriven. The endpoints in `missed_by`
-    subscribe to its topic, but were disabled at its INSERT.
+    subscribe to its topic, but were disabled at its INSERT. `earlier_deliveries` has the newest 100, oldest first.
     """
 
     id: int
@@ -117,6 +127,7 @@ class JobState:
     revived: bool = False
     tenant: str | None = None
     missed_by: Sequence[DisabledEndpoint] = ()
+    earlier_deliveries: Sequence[EarlierDelivery] = ()
 
 
 def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:

@@ -1,4 +1,4 @@
-"""The commands that test an endpoint, and that list and resend its jobs."""
+"""The commands that test an endpoint, and that list, retry and resend its jobs."""
 
 from datetime import datetime, timedelta
 
@@ -10,7 +10,7 @@ from relay.cli.endpoint.session import change_options, name_argument, of_endpoin
 from relay.cli.options import all_of, ids_argument, json_option, since_option, topic_option
 from relay.cli.runner import async_command, report_on_error
 from relay.errors import NotFoundError
-from relay.operator.endpoints import history, resending
+from relay.operator.endpoints import history, resending, retrying
 from relay.operator.endpoints.scope import Scope
 from relay.rules.text import counted
 
@@ -74,6 +74,40 @@ async def jobs(
 
 @click.command()
 @name_argument
+@click.argument("job_id", metavar="[ID]", required=False, type=click.IntRange(min=1))
+@change_options
+@async_command
+async def retry(
+    context: click.Context, *, name: str, job_id: int | None, by: str, why: str | None, as_json: bool
+) -> None:
+    """Retry the jobs of an endpoint now that wait after a failure, or one of them. It also ends a Retry-After.
+
+    It counts toward endpoints.tests_per_hour, as if the tenant had asked. Order is kept.
+
+    \b
+    Example: relay endpoint retry ep.3f9c0a51d2e47b8816aa
+    """
+    async with of_endpoint(context, name, by, why) as scope:
+        if job_id is None:
+            retried = await retrying.retry_endpoint(scope, name)
+            click.echo(output.as_json(retried) if as_json else _retried_text(retried))
+        else:
+            await _check_endpoint(scope, name, job_id)
+            job = await retrying.retry_job(scope, job_id)
+            click.echo(output.as_json(job) if as_json else f"job {job.id} is sent in its turn, without a backoff")
+
+
+def _retried_text(retried: retrying.Retried) -> str:
+    parts = (
+        (retried.retried, f"{counted(retried.retried, 'job')} made due"),
+        (retried.more, "a replica continues with any others"),
+        (retried.probe, "the endpoint gets its next probe now"),
+    )
+    return "; ".join(part for applies, part in parts if applies) or "no job waits after a failure"
+
+
+@click.command()
+@name_argument
 @ids_argument
 @since_option("Every dead job that died")
 @change_options
@@ -111,8 +145,7 @@ async def resend(
 
 async def _resend_each(scope: Scope, name: str, ids: tuple[int, ...], counts: list[int]) -> None:
     for job_id in sorted(set(ids)):
-        if (await history.find_job(scope, job_id)).endpoint != name:
-            raise NotFoundError(f"job {job_id} is not a job of {name}")
+        await _check_endpoint(scope, name, job_id)
         await resending.resend(scope, job_id)
         counts.append(1)
 
@@ -125,4 +158,9 @@ async def _resend_all(scope: Scope, name: str, since: datetime | timedelta, coun
         cursor = step.cursor
 
 
-COMMANDS = (send_test, jobs, resend)
+async def _check_endpoint(scope: Scope, name: str, job_id: int) -> None:
+    if (await history.find_job(scope, job_id)).endpoint != name:
+        raise NotFoundError(f"job {job_id} is not a job of {name}")
+
+
+COMMANDS = (send_test, jobs, retry, resend)

@@ -72,7 +72,7 @@ def jobs_text(jobs: Sequence[EndpointJob]) -> str:
             f"discarded: {each.discard_reason}" if each.discard_reason else each.status,
             each.topic,
             escaped(each.entity_key or "-"),
-            str(each.attempts),
+            f"{each.attempts} of {each.max_attempts}",
             instant(each.created_at),
             escaped(each.error or "-"),
         )

@@ -1,4 +1,4 @@
-"""Limits a tenant's tests, probes and resends over all replicas, so that it cannot aim the relay at a third party."""
+"""Limits a tenant's tests, retries and resends over all replicas, so that it cannot aim the relay at a third party."""
 
 from typing import Literal
 
@@ -26,16 +26,16 @@ async def take(scope: Scope, transaction: Transaction, kind: Literal["test", "re
     return int(min(wanted, most - used_before))
 
 
-async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, active: bool) -> None:
+async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, active: bool) -> bool:
     """Counts the probe that a change has made due as a test. Beyond the allowance, the probe waits for its time.
 
     `before` is the row of `Scope.lock`. An endpoint that is not `active` after the change keeps its planned probe,
-    which is counted when the endpoint is resumed.
+    which is counted when the endpoint is resumed. Returns whether a probe was granted and counted.
     """
     # After a 410 the endpoint is disabled without being probing, and its job is due again at once.
     given_up = before.state == "disabled" and before.state_by == "relay" and before.failing_since is not None
     if not (before.probing or given_up):
-        return
+        return False
     later = {"name": before.name, "probe_at": before.probe_at, "wait_s": None}
     if not active:
         await transaction.fetch("endpoint_probe_later", later)
@@ -45,3 +45,6 @@ async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, ac
         except AllowanceError as error:
             wait_s = min(error.retry_after_s, scope.policy.probe_cap_s)
             await transaction.fetch("endpoint_probe_later", {**later, "wait_s": wait_s})
+        else:
+            return True
+    return False

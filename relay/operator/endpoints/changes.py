@@ -12,7 +12,7 @@ from relay.config.endpoint_input import checked_filter, checked_headers, checked
 from relay.database.store.rows import as_jsonb
 from relay.errors import InvalidFieldError
 from relay.model.endpoint import Credentials, EndpointState, SigningSecret
-from relay.operator.endpoints import allowance, sealing, viewing
+from relay.operator.endpoints import allowance, retrying, sealing, viewing
 from relay.operator.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
 from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.endpoint_destination import origin_of
@@ -72,7 +72,8 @@ async def add(scope: Scope, fields: Fields, *, secret: str | None = None, idempo
 async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointState | None = None) -> Endpoint:
     """Changes an endpoint. A URL with another origin removes the headers, unless `fields` has new ones.
 
-    A new URL, header or state brings a failing endpoint a probe at once, if the tenant's allowance has a test left.
+    A new URL, header or state brings a failing endpoint a probe at once, and another URL or header makes the jobs
+    due that wait for a retry. Both together need one test of the tenant's allowance.
     Raises NotFoundError, InvalidFieldError or UnreadableCredentialsError.
     """
     async with scope.transaction() as transaction:
@@ -82,13 +83,18 @@ async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointStat
         headers = None if fields.headers is None else as_jsonb({})
         arguments = {**_arguments(scope, fields), "name": name, "headers": headers, "state": state}
         await transaction.fetch("endpoint_change", arguments)
+        repaired = counted = False
         if (fields.url, fields.headers, fields.filter) != (None, None, None):
-            credentials = _changed(scope.credentials(row), fields, row.origin)
+            before = scope.credentials(row)
+            credentials = _changed(before, fields, row.origin)
             filter_text = {None: row.filter, NO_FILTER: None}.get(fields.filter, fields.filter)
             judged = sealing.judged(name, scope.tenant, credentials, filter_text, scope.policy)
             await sealing.store(transaction, scope.keyring, [judged])
+            repaired = sealing.may_repair(before, judged)
         if (fields.url, fields.headers) != (None, None) or state not in {None, row.state}:
-            await allowance.count_probe(scope, transaction, row, active=(state or row.state) == "active")
+            counted = await allowance.count_probe(scope, transaction, row, active=(state or row.state) == "active")
+        if repaired:
+            await retrying.after_change(scope, transaction, name, counted=counted)
     return await viewing.show(scope, name, with_url=True)
 
 

@@ -12,8 +12,10 @@ from relay.database.statements import Parameters
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.delivery import LARGEST_ID
 from relay.operator.endpoints.scope import Scope, check_text
-from relay.operator.jobs import readable
+from relay.operator.jobs import DELIVERIES, readable
+from relay.rules.backoff import schedule_s
 from relay.rules.times import LATEST
+from relay.rules.why import EarlierDelivery
 
 EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]
 STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
@@ -45,8 +47,9 @@ class JobFilter:
 class EndpointJob:
     """One event for one endpoint.
 
-    `answer` is the HTTP status of a delivery, and `error` that of the last failed attempt. A pending job is due at
-    `due_at`. A job that `blocks` has failed and holds back the later jobs of its entity.
+    A delivery has the HTTP status of its `answer`, and `duration_s`. `error` is that of the last failed attempt. A
+    pending job is due at `due_at`. A job that `blocks` has failed and holds back the later jobs of its entity. A job
+    has used `attempts` of `max_attempts`; a probe uses none, and a resend starts again at 0.
     """
 
     id: int
@@ -56,10 +59,12 @@ class EndpointJob:
     idempotency_key: str
     status: EndpointJobStatus
     attempts: int
+    max_attempts: int
     created_at: datetime
     due_at: datetime | None
     finished_at: datetime | None
     answer: int | None
+    duration_s: float | None
     error: str | None
     discard_reason: str | None
     blocks: bool
@@ -91,13 +96,19 @@ class EndpointAttempt:
 
 @dataclass(frozen=True, slots=True)
 class EndpointJobDetails:
-    """A job with its failed attempts, oldest first. The body is in `payload` if it is UTF-8, else in base64."""
+    """A job with its failed attempts and its newest 100 earlier deliveries, each oldest first.
+
+    The body is in `payload` if it is UTF-8, else in base64. `schedule_s` has the shortest wait after each failed
+    attempt but the last; jitter and a Retry-After lengthen it.
+    """
 
     job: EndpointJob
     content_type: str
     payload: str | None
     payload_base64: str | None
     attempts: list[EndpointAttempt]
+    earlier_deliveries: list[EarlierDelivery]
+    schedule_s: list[float]
 
 
 class _Unread(NamedTuple):
@@ -144,15 +155,24 @@ async def find_jobs(scope: Scope, ids: list[int]) -> list[EndpointJob]:
 
 
 async def show_job(scope: Scope, job_id: int) -> EndpointJobDetails:
-    """Returns one job with its payload and its failed attempts. Raises NotFoundError."""
+    """Returns one job with its payload and what happened to it. Raises NotFoundError."""
     row = await _row(scope, job_id)
-    bodies, failures = await scope.database.transact(
-        ("body", {"ids": [job_id]}), ("attempts", {"ids": [job_id], "response_bytes": _RESPONSE_BYTES})
+    bodies, failures, deliveries = await scope.database.transact(
+        ("body", {"ids": [job_id]}),
+        ("attempts", {"ids": [job_id], "response_bytes": _RESPONSE_BYTES}),
+        ("deliveries", {"ids": [job_id], "most": DELIVERIES}),
     )
     if not bodies:
         raise _no_such_job()
     attempts = [each.into(EndpointAttempt, response=each.response.decode(errors="replace")) for each in failures]
-    return EndpointJobDetails(row.into(EndpointJob), row.content_type, *readable(bodies[0].body), attempts)
+    return EndpointJobDetails(
+        row.into(EndpointJob),
+        row.content_type,
+        *readable(bodies[0].body),
+        attempts=attempts,
+        earlier_deliveries=[each.into(EarlierDelivery) for each in deliveries],
+        schedule_s=schedule_s(scope.policy.template.retry, row.max_attempts),
+    )
 
 
 async def as_time(scope: Scope, at: datetime | timedelta | None) -> datetime | None:
@@ -202,7 +222,8 @@ async def _row(scope: Scope, job_id: int) -> Row:
 
 
 async def _rows(scope: Scope, ids: list[int]) -> list[Row]:
-    [rows] = await scope.database.transact(("tenant_jobs_by_id", {"tenant": scope.tenant, "ids": ids})) if ids else [[]]
+    which = {"tenant": scope.tenant, "ids": ids, "max_attempts": scope.policy.template.retry.max_attempts}
+    [rows] = await scope.database.transact(("tenant_jobs_by_id", which)) if ids else [[]]
     return rows
 
 

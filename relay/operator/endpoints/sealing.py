@@ -42,8 +42,11 @@ async def store(transaction: Transaction, keyring: Keyring, changes: Sequence[Ch
 
 
 async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolicy, names: Sequence[str]) -> int:
-    """Seals those of these endpoints that need it, and that no other session has locked. Returns their number."""
-    changes = []
+    """Seals those of these endpoints that need it, and that no other session has locked. Returns their number.
+
+    Nothing is sent between a change and its seal, so this is when a chore begins to retry what has failed before.
+    """
+    changes, repaired = [], []
     for row in await transaction.fetch("endpoint_unsealed", {"names": list(names), "key_ids": keyring.ids}):
         try:
             before = keyring.open(row.name, row.tenant, row.key_id, row.sealed) if row.sealed else None
@@ -51,9 +54,19 @@ async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolic
             await transaction.fetch("endpoint_fault", {"name": row.name, "fault": str(error)})
             continue
         changes.append(judged(row.name, row.tenant, _merged(before, row.unsealed), row.filter, policy))
+        if before is not None and may_repair(before, changes[-1]):
+            repaired.append(row.name)
     if changes:
         await store(transaction, keyring, changes)
+    if repaired:
+        await transaction.fetch("endpoint_chore_retry", {"names": repaired})
     return len(changes)
+
+
+def may_repair(before: Credentials, change: Change) -> bool:
+    """Whether requests go to another URL or have other headers, so that a job which has failed may now succeed."""
+    after = change.credentials
+    return change.fault is None and (after.url, dict(after.headers)) != (before.url, dict(before.headers))
 
 
 def judged(name: str, tenant: str, credentials: Credentials, filter_text: str | None, policy: EndpointPolicy) -> Change:

@@ -1,4 +1,4 @@
--- Deletes the attempts and operations of jobs whose ids the sequence will give again, as it does after TRUNCATE
+-- Deletes the history of jobs whose ids the sequence will give again, as it does after TRUNCATE
 -- outbox.job RESTART IDENTITY. A replica does not start while they exist.
 --
 -- locks   the rows, waited for.
@@ -8,5 +8,8 @@ WITH next AS (
 ),
 attempts AS (
     DELETE FROM outbox.attempt a USING next WHERE a.job_id >= next.id
+),
+deliveries AS (
+    DELETE FROM outbox.delivery d USING next WHERE d.job_id >= next.id
 )
 DELETE FROM outbox.operation o USING next WHERE o.job_id >= next.id

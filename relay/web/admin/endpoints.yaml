@@ -158,6 +158,22 @@ paths:
           since: {type: string, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', examples: [2h]}
           cursor: &next {type: [string, 'null'], description: '`cursor` of the previous response.'}
       returns: Resent
+  /v1/tenants/{tenant}/endpoints/{name}/retry:
+    post:
+      operationId: retryEndpoint
+      summary: Retry the jobs of an endpoint now that wait after a failure
+      description: It also ends a Retry-After. If it ends any wait, it counts against `endpoints.tests_per_hour`.
+      tags: *tenants
+      parameters: *endpoint
+      takes: {properties: *audit}
+      returns: Retried
+  /v1/tenants/{tenant}/outcomes:
+    get:
+      operationId: listOutcomes
+      summary: The recent successes and failures of each endpoint of a tenant
+      tags: *tenants
+      parameters: [*tenant]
+      returns: TenantOutcomes
   /v1/tenants/{tenant}/jobs:
     get:
       operationId: listEndpointJobs
@@ -181,7 +197,7 @@ paths:
   /v1/tenants/{tenant}/jobs/{id}:
     get:
       operationId: showEndpointJob
-      summary: One job with its payload and its failed attempts
+      summary: One job with its payload, its failed attempts and its earlier deliveries
       tags: *tenants
       parameters: &job
         - *tenant
@@ -192,6 +208,15 @@ paths:
       operationId: resendJob
       summary: Send a dead, delivered, filtered or expired job again
       description: 'It has `Relay-Redrive: true` if it may arrive twice or out of order. See `endpoints.resends_per_hour`.'
+      tags: *tenants
+      parameters: *job
+      takes: {properties: *audit}
+      returns: EndpointJob
+  /v1/tenants/{tenant}/jobs/{id}/retry:
+    post:
+      operationId: retryEndpointJob
+      summary: Retry a waiting job now, after the earlier jobs of its entity
+      description: If it ends any wait, it counts against `endpoints.tests_per_hour`.
       tags: *tenants
       parameters: *job
       takes: {properties: *audit}

@@ -14,8 +14,10 @@ from relay.operator.audit import Operation
 from relay.operator.endpoints.changes import Added, Deleted
 from relay.operator.endpoints.erasure import ErasedTenant
 from relay.operator.endpoints.history import EndpointJobDetails, EndpointJobPage
+from relay.operator.endpoints.outcomes import TenantOutcomes
 from relay.operator.endpoints.oversight import FoundEndpoints
 from relay.operator.endpoints.resending import Resent
+from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.rotation import CurrentSecret
 from relay.operator.endpoints.trial import Trial
 from relay.operator.jobs import Cancelled
@@ -47,8 +49,10 @@ _TYPES = (
     PortalLink,
     PortalRevocation,
     Report,
+    Retried,
     Routed,
     Step,
+    TenantOutcomes,
     *(Added, CurrentSecret, Deleted, EndpointJobDetails, EndpointJobPage, ErasedTenant, FoundEndpoints, Resent, Trial),
 )
 _SCHEMA = "#/components/schemas/{model}"

@@ -4,7 +4,7 @@ from starlette.responses import Response
 
 from relay.database.connection.unstorable import traced_to
 from relay.errors import InvalidFieldError
-from relay.operator.endpoints import catalogue, changes, history, rotation, trial, waiting
+from relay.operator.endpoints import catalogue, changes, history, outcomes, retrying, rotation, trial, waiting
 from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.topics import matches
 from relay.web.portal.endpoint_form import EndpointForm
@@ -41,8 +41,16 @@ class EndpointPages(Pages):
         ]
 
     async def _list(self, visit: Visit) -> Response:
-        endpoints = await self.endpoints(visit)
-        return self.templating.page(visit, "endpoints.html", endpoints=endpoints, most=self.policy.max_per_tenant)
+        return self.templating.page(
+            visit,
+            "endpoints.html",
+            endpoints=await self.endpoints(visit),
+            outcomes=await self._outcomes(visit),
+            most=self.policy.max_per_tenant,
+        )
+
+    async def _outcomes(self, visit: Visit) -> dict[str, outcomes.RecentOutcomes]:
+        return {each.endpoint: each for each in (await outcomes.recent(self.scope(visit))).outcomes}
 
     async def _topics(self, visit: Visit) -> Response:
         return self.templating.page(visit, "topics.html", topics=await catalogue.topics(self.database))
@@ -54,6 +62,8 @@ class EndpointPages(Pages):
             "endpoint.html",
             endpoint=endpoint,
             filter=endpoint.filter_text,
+            outcomes=await self._outcomes(visit),
+            waits=await retrying.waits(scope, endpoint.name),
             held=await waiting.held_entities(scope, endpoint),
             recent=await history.list_jobs(scope, history.JobFilter(endpoint=endpoint.name), most=_RECENT),
             policy=self.policy,

@@ -1,4 +1,4 @@
-"""The pages on which a customer finds, resends and skips events. An event is a job of one of its endpoints."""
+"""The pages on which a customer finds, retries, resends and skips events. An event is a job of one of its endpoints."""
 
 import re
 from datetime import datetime, timedelta
@@ -7,7 +7,7 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from relay.errors import NotFoundError
-from relay.operator.endpoints import catalogue, history, resending, viewing, waiting
+from relay.operator.endpoints import catalogue, history, resending, retrying, viewing, waiting
 from relay.web.portal.guard import Page
 from relay.web.portal.pages import Pages, refused_as, time_in
 from relay.web.portal.visit import Visit
@@ -35,8 +35,10 @@ class EventPages(Pages):
             Page("GET", "/events", self._list),
             Page("GET", "/events/{event}", self._show),
             Page("POST", "/events/{event}/resend", self._resend),
+            Page("POST", "/events/{event}/retry", self._retry),
             Page("GET", "/events/{event}/skip", self._confirm_skip, for_writers=True),
             Page("POST", "/events/{event}/skip", self._skip),
+            Page("POST", "/endpoints/{endpoint}/retry", self._retry_endpoint),
             Page("GET", "/endpoints/{endpoint}/resend", self._resend_form, for_writers=True),
             Page("POST", "/endpoints/{endpoint}/resend", self._resend_failed),
         ]
@@ -78,6 +80,7 @@ class EventPages(Pages):
             details=details,
             job=details.job,
             endpoint=endpoint,
+            waits=await retrying.waits(scope, details.job.endpoint),
             front=await waiting.front_of_lane(scope, details.job),
         )
 
@@ -85,6 +88,18 @@ class EventPages(Pages):
         with refused_as("This event is already on its way, or can no longer be sent. Open it again to see its state."):
             await resending.resend(self.scope(visit), self._job_id(visit))
         return visit.redirect(f"/events/{visit.named['event']}", done="resent")
+
+    async def _retry(self, visit: Visit) -> Response:
+        with refused_as("This event no longer waits for a retry. Open it again to see its state."):
+            await retrying.retry_job(self.scope(visit), self._job_id(visit))
+        return visit.redirect(f"/events/{visit.named['event']}", done="retried")
+
+    async def _retry_endpoint(self, visit: Visit) -> Response:
+        name = visit.named["endpoint"]
+        with refused_as("This endpoint gets no requests at the moment. Open it again to see why."):
+            retried = await retrying.retry_endpoint(self.scope(visit), name)
+        ended_a_wait = retried.retried or retried.more or retried.probe
+        return visit.redirect(f"/endpoints/{name}", done="retried" if ended_a_wait else "due")
 
     async def _confirm_skip(self, visit: Visit) -> Response:
         job = await history.find_job(self.scope(visit), self._job_id(visit))
@@ -99,8 +114,7 @@ class EventPages(Pages):
 
     async def _resend_form(self, visit: Visit) -> Response:
         since = f"{visit.session.now - timedelta(days=1):%Y-%m-%dT%H:%M}"
-        endpoint = await self.endpoint(visit)
-        return self.templating.page(visit, "resend.html", endpoint=endpoint, since=since, result=None, after=None)
+        return await self._resend_page(visit, since, None)
 
     async def _resend_failed(self, visit: Visit) -> Response:
         name, since = visit.named["endpoint"], time_in(visit, "since")
@@ -108,11 +122,16 @@ class EventPages(Pages):
             raise HTTPException(400, "Enter the time since which events have failed.")
         with refused_as("The events could not be resent just now. Try again."):
             result = await resending.resend_dead(self.scope(visit), name, since=since, cursor=self.cursor(visit))
+        return await self._resend_page(visit, visit.field("since"), result)
+
+    async def _resend_page(self, visit: Visit, since: str, result: resending.Resent | None) -> Response:
+        endpoint = await self.endpoint(visit)
         return self.templating.page(
             visit,
             "resend.html",
-            endpoint=await self.endpoint(visit),
-            since=visit.field("since"),
+            endpoint=endpoint,
+            waits=await retrying.waits(self.scope(visit), endpoint.name),
+            since=since,
             result=result,
-            after=result.cursor and self.keys.hide(visit.tenant, result.cursor),
+            after=result and result.cursor and self.keys.hide(visit.tenant, result.cursor),
         )

@@ -1,12 +1,18 @@
 """The customer's words for states and failures. No text that was written for the operator reaches a page."""
 
+import itertools
 import json
 import re
+from collections.abc import Sequence
+from datetime import datetime
 from typing import NamedTuple
 
-from relay.operator.endpoints.history import EndpointJob
+from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
+from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.text import counted
+from relay.rules.times import duration
+from relay.rules.why import EarlierDelivery
 
 
 class Label(NamedTuple):
@@ -62,6 +68,37 @@ def endpoint_label(endpoint: Endpoint) -> Label:
     if endpoint.fault or endpoint.failing_since:
         return Label("Failing", "bad")
     return Label("Active", "good") if endpoint.blocking_job is None else Label("Needs attention", "warn")
+
+
+def outcome_labels(recent: RecentOutcomes) -> list[Label]:
+    """Returns a badge for each outcome that the recent events of an endpoint had, or else one for those that wait."""
+    counts = (
+        (recent.delivered, "delivered", "good"),
+        (recent.dead, "failed", "bad"),
+        (recent.retrying, "retrying", "warn"),
+    )
+    labels = [Label(f"{count} {word}", tone) for count, word, tone in counts if count]
+    return labels if labels or not recent.waiting else [Label(f"{recent.waiting} waiting", "info")]
+
+
+def attempt(number: int, job: EndpointJob) -> str:
+    """Returns a text such as `4 of 12`. The limit may have been higher, and an interrupted last attempt is repeated."""
+    return f"{number} of {max(number, job.max_attempts)}"
+
+
+def newest_first(details: EndpointJobDetails) -> list[EndpointAttempt | EarlierDelivery]:
+    """Returns the failed attempts and the earlier deliveries of an event in one list."""
+    timed: list[tuple[datetime, EndpointAttempt | EarlierDelivery]] = [
+        *((each.failed_at, each) for each in details.attempts),
+        *((each.delivered_at, each) for each in details.earlier_deliveries),
+    ]
+    return [each for _, each in sorted(timed, key=lambda pair: pair[0])][::-1]
+
+
+def schedule(delays_s: Sequence[float]) -> str:
+    """Returns the waits between attempts, such as `5 s, 20 s, 6 h (4 times)`."""
+    runs = [(text, len(list(same))) for text, same in itertools.groupby(duration(max(1, each)) for each in delays_s)]
+    return ", ".join(text if times == 1 else f"{text} ({times} times)" for text, times in runs)
 
 
 def failure(error: str) -> str:

@@ -136,6 +136,8 @@ async def test_a_stopped_replay_restores_what_it_has_not_sent(store: Store, jobs
     assert await jobs.row(delivered[3]) == {**before[3], "claims": 2}
     ended = await replaying.replays.show(replay.id)
     assert (ended.state, ended.jobs, ended.delivered) == ("stopped", 4, 1)
+    kept = await jobs.connection.execute("SELECT job_id, delivered_at, status FROM outbox.delivery")
+    assert await kept.fetchall() == [(delivered[0], before[0]["finished_at"], 204)]
     assert await jobs.stranded() == []
 
 

@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from relay.operator.endpoints.resending import resend
 from relay.operator.endpoints.rotation import show_secret
 from relay.web.portal.guard import Page
 from tests.integration.portal.site import KEYS, Customer, text
@@ -61,7 +62,10 @@ async def test_the_owner_can_use_every_route(portal, acme, customer, connection,
     """So the refusals below are not those of requests that could never succeed."""
     for page in portal.portal.pages:
         await connection.execute("DELETE FROM outbox.job; DELETE FROM outbox.endpoint")
-        answer = await (await owned_by(acme, connection, receiver)).ask(customer, page)
+        owned = await owned_by(acme, connection, receiver)
+        if page.path.endswith("/retry"):
+            await resend(acme, owned.job_id)
+        answer = await owned.ask(customer, page)
         assert answer.status_code in {200, 303}, (page, text(answer))
 
 

@@ -25,6 +25,7 @@ URL = "http://127.0.0.1:9/hooks/hunter2-path?token=hunter2-query"
 DEAD = {"status": "'dead'", "claims": "3", "attempts": "3", "finished_at": "now()", "holds_lane": "false"}
 DONE = {**DEAD, "status": "'done'", "locked_by": "'204'"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
+BACKING_OFF = {"claims": "3", "attempts": "3", "run_at": "now() + interval '6 h'"}
 
 
 @pytest.fixture

@@ -113,6 +113,8 @@ async def test_no_route_reaches_another_tenants_endpoint_or_job(
         assert answer.status_code == 200
     assert not any(word in answer.text for word in (owned.name, "acme"))
     assert (await of_acme(connection), receiver.arrivals) == (before, [])
+    if path.endswith("{id}/retry"):
+        await send(application, method, path.replace("retry", "resend"), owned)
     assert (await send(application, method, path, owned)).status_code == 200
 
 

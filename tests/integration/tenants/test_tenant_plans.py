@@ -21,7 +21,9 @@ IDS = {"tenant": "acme", "ids": [1, 2, 3]}
 CASES: dict[str, Parameters] = {
     "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
     "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None},
-    "tenant_jobs_by_id": IDS,
+    "tenant_jobs_by_id": {**IDS, "max_attempts": 12},
+    "tenant_outcomes": SCAN,
+    "endpoint_waits": {"tenant": "acme", "name": NAME},
     "tenant_jobs_delete": IDS,
     "tenant_jobs_forget": IDS,
     "tenant_scan": {**SCAN, "after": 5_000, "erased_at": None},

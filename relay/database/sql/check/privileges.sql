@@ -9,6 +9,7 @@ WITH needed AS (
       FROM (VALUES ('job', 'SELECT UPDATE DELETE'),
                    ('destination', 'SELECT INSERT UPDATE'),
                    ('attempt', 'SELECT INSERT UPDATE DELETE'),
+                   ('delivery', 'SELECT INSERT DELETE'),
                    ('operation', 'SELECT INSERT'),
                    ('sample', 'SELECT INSERT UPDATE'),
                    ('replica', 'SELECT INSERT UPDATE DELETE'),

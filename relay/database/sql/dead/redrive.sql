@@ -1,5 +1,6 @@
 -- Makes dead jobs due again, with a new budget and the same idempotency key, and records the operations. It does so
 -- for jobs that a rule has discarded too, and with `delivered` for done jobs. No rule applies to them any more.
+-- The delivery of a done job is kept in outbox.delivery.
 --
 -- A dead job that blocks its lane (`holds_lane`) was not overtaken: the lane continues with it. A job with an entity
 -- key and without `holds_lane` may have been overtaken. It is refused without `force`, and with `force` it is marked as
@@ -12,10 +13,10 @@
 -- index   job_pkey; replay_running and replay_job_pkey; operation_job.
 -- order   id, as given.
 WITH found AS MATERIALIZED (
-    SELECT j.id, j.status, j.discard_reason
+    SELECT j.*
       FROM unnest(%(ids)s::bigint[]) AS i (id)
      CROSS JOIN LATERAL (
-           SELECT k.id, k.status, k.discard_reason
+           SELECT k.id, k.status, k.discard_reason, k.attempts, k.run_at, k.finished_at, k.locked_by
              FROM outbox.job k
             WHERE k.id = i.id
               AND (k.status = 'dead' OR (k.status = 'done' AND %(delivered)s::boolean)
@@ -42,6 +43,15 @@ redriven AS (
            superseded_by = NULL
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))
     RETURNING j.id, j.destination, j.entity_key, j.redrive
+),
+kept AS (
+    INSERT INTO outbox.delivery (job_id, delivered_at, attempt, status, duration_s)
+    SELECT f.id, f.finished_at, f.attempts, f.locked_by::integer,
+           CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.finished_at - f.run_at) END
+      FROM found f
+     WHERE f.status = 'done'
+        -- The row exists if an earlier release has stopped a replay of the job.
+        ON CONFLICT DO NOTHING
 ),
 replayed AS (
     -- Otherwise stopping a replay that has sent the job before could undo this redrive; see replay_restore.sql.

@@ -24,7 +24,7 @@ BEGIN
                                             outbox.expiry
        TO outbox_relay;
     GRANT DELETE ON outbox.backfill TO outbox_relay;
-    GRANT SELECT, INSERT, DELETE ON outbox.backfill_job TO outbox_relay;
+    GRANT SELECT, INSERT, DELETE ON outbox.backfill_job, outbox.delivery TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.copy_missing_jobs, outbox.move_jobs TO outbox_relay;
     GRANT SELECT, INSERT ON outbox.operation TO outbox_relay;
     GRANT SELECT, INSERT, DELETE ON outbox.routing_failure TO outbox_relay;
@@ -55,7 +55,7 @@ BEGIN
        ON outbox.endpoint TO outbox_reader;
 
     GRANT SELECT ON outbox.job, outbox.destination, outbox.attempt, outbox.migration, outbox.operation, outbox.sample,
-                    outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic,
+                    outbox.replica, outbox.replay, outbox.replay_job, outbox.backfill, outbox.traffic, outbox.delivery,
                     outbox.backfill_job, outbox.routing_failure, outbox.expiry, outbox.endpoint_setting, outbox.topic,
                     outbox.endpoint_chore, outbox.tenant_allowance, outbox.portal_session, outbox.mutex, outbox.erasure
        TO outbox_reader;

@@ -1,6 +1,7 @@
 -- Makes the next jobs of a replay due: `width` of them, and the others of the last one's entity. They get the lowest
 -- priority, a new budget of attempts and the mark of a redrive, and become due one after the other at the replay's rate,
--- in tenths of a second. They are `revived`, so no rule discards them.
+-- in tenths of a second. They are `revived`, so no rule discards them. Their deliveries are kept in
+-- outbox.delivery.
 --
 -- All jobs of an entity become pending in one transaction. They have lower ids than its waiting jobs, so each of them is
 -- the lane's holder before any of those. But a claim or a settle that began earlier does not see them, and could start a
@@ -36,10 +37,10 @@ taken AS MATERIALIZED (
      WHERE last.entity_key <> ''
 ),
 found AS MATERIALIZED (
-    SELECT t.entity_key, j.id
+    SELECT t.entity_key, j.*
       FROM taken t
      CROSS JOIN LATERAL (
-           SELECT k.id
+           SELECT k.id, k.attempts, k.run_at, k.finished_at, k.locked_by
              FROM outbox.job k
             WHERE k.id = t.job_id AND (k.status = 'done' AND k.finished_at = t.finished_at) IS TRUE
               FOR UPDATE
@@ -70,6 +71,14 @@ made_due AS (
       FROM planned p
      WHERE j.id = p.id
     RETURNING j.id, p.held
+),
+kept AS (
+    INSERT INTO outbox.delivery (job_id, delivered_at, attempt, status, duration_s)
+    SELECT f.id, f.finished_at, f.attempts, f.locked_by::integer,
+           CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.finished_at - f.run_at) END
+      FROM found f
+        -- The row exists if an earlier release has stopped a replay of the job.
+        ON CONFLICT DO NOTHING
 ),
 noted AS (
     UPDATE outbox.replay_job r

@@ -5,7 +5,7 @@
 --
 -- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
 --         again.
--- index   job_pkey; replay_job_pkey.
+-- index   job_pkey; replay_job_pkey; delivery_pkey.
 -- order   id, as given: jobs without an entity key have no holder that is locked already.
 WITH found AS MATERIALIZED (
     SELECT j.id, r.*
@@ -32,6 +32,11 @@ restored AS (
            locked_until = NULL
       FROM found f
      WHERE j.id = f.id
+),
+latest_again AS (
+    DELETE FROM outbox.delivery d
+     USING found f
+     WHERE d.job_id = ANY (%(ids)s::bigint[]) AND d.job_id = f.id AND d.delivered_at = f.finished_at
 )
 DELETE FROM outbox.replay_job r
  USING found f

@@ -5,8 +5,11 @@
 -- index   job_pkey; attempt_pkey; erasure_pkey; endpoint_pkey. IS TRUE keeps job_tenant out of the plan.
 -- order   newest first.
 SELECT j.id, j.destination AS endpoint, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts, j.created_at,
+       coalesce(j.max_attempts, %(max_attempts)s::integer) AS max_attempts,
        CASE j.status WHEN 'pending' THEN j.run_at END AS due_at, j.finished_at, j.discard_reason,
        CASE j.status WHEN 'done' THEN j.locked_by::integer END AS answer,
+       CASE WHEN j.status = 'done' AND j.locked_by IS NOT NULL
+            THEN extract(epoch FROM j.finished_at - j.run_at)::float8 END AS duration_s,
        coalesce(j.content_type, 'application/json') AS content_type, a.error,
        j.holds_lane AND j.entity_key IS NOT NULL
        AND (j.status = 'dead' OR (j.status = 'pending' AND a.error IS NOT NULL)) AS blocks

@@ -12,8 +12,10 @@ from relay.operator.endpoints import (
     changes,
     erasure,
     history,
+    outcomes,
     oversight,
     resending,
+    retrying,
     rotation,
     trial,
     viewing,
@@ -52,9 +54,12 @@ class Handlers:
             "rotateSecret": self._rotate,
             "testEndpoint": self._test,
             "resendDead": self._resend_dead,
+            "retryEndpoint": partial(self._on_endpoint, retrying.retry_endpoint),
+            "listOutcomes": self._outcomes,
             "listEndpointJobs": self._jobs,
             "showEndpointJob": self._job,
             "resendJob": partial(self._on_job, resending.resend),
+            "retryEndpointJob": partial(self._on_job, retrying.retry_job),
             "skipJob": partial(self._on_job, resending.skip),
             "linkToPortal": self._link,
             "revokePortal": self._revoke,
@@ -110,6 +115,9 @@ class Handlers:
     async def _resend_dead(self, call: Call) -> object:
         resend = partial(resending.resend_dead, since=call.required_time("since"), cursor=call.given.get("cursor"))
         return await self._on_endpoint(resend, call)
+
+    async def _outcomes(self, call: Call) -> object:
+        return await outcomes.recent(self._scope(call))
 
     async def _jobs(self, call: Call) -> object:
         texts = (call.given.get(name) for name in ("endpoint", "topic", "entity", "status", "key"))

@@ -8,7 +8,7 @@ import psycopg
 
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
-from tests.integration.tenants.conftest import BLOCKING, failed, job, rows
+from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, failed, job, rows
 from tests.integration.tenants.policy import POLICY
 from tests.integration.web.site import TOKENS, site
 from tests.release.upgrade.surfaces import commands, shapes
@@ -19,6 +19,7 @@ from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 
 # `<name>` is the endpoint that the first line adds, and `<dead>` a new dead job of it that blocks its entity.
+# `<waiting>` is a new job that waits for a retry.
 COMMANDS = (
     "add acme <url> --description test --topic order.* --header X-A=b --key k",
     "list",
@@ -26,6 +27,7 @@ COMMANDS = (
     "change <name> --on-dead block",
     *(f"{verb} <name>" for verb in ("pause", "resume", "disable", "enable", "rotate", "secret", "test")),
     "resend <name> <dead>",
+    "retry <name>",
     "jobs <name>",
     "rekey",
     "delete <name>",
@@ -46,6 +48,9 @@ REQUESTS = (
     f"GET {_ENDPOINT}",
     *(f"POST /v1/tenants/acme/jobs/<dead>/{verb}" for verb in ("resend", "skip")),
     f'POST {_ENDPOINT}/resend {{"since": "1h"}}',
+    "POST /v1/tenants/acme/jobs/<waiting>/retry",
+    f"POST {_ENDPOINT}/retry",
+    "GET /v1/tenants/acme/outcomes",
     "GET /v1/tenants/acme/jobs",
     f"DELETE {_ENDPOINT}",
     *(f"POST /v1/tenants/acme/portal/{verb}" for verb in ("link", "revoke")),
@@ -83,4 +88,6 @@ async def _filled(line: str, connection: Connection, receiver: Receiver) -> str:
         job_id = await job(connection, "acme", BLOCKING, entity_key=line)
         await failed(connection, job_id)
         line = line.replace("<dead>", str(job_id))
+    if "<waiting>" in line:
+        line = line.replace("<waiting>", str(await job(connection, "acme", BACKING_OFF)))
     return line.replace("<url>", receiver.url())

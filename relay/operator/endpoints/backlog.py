@@ -1,0 +1,54 @@
+"""Ends the backoff of an endpoint's jobs in batches, with the statements of `relay job retry`.
+
+Only the time of a job changes. It keeps its place in its entity's order, and the attempts that it has used.
+"""
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from relay.database.connection.pool import Transaction
+
+#: How many jobs of one priority a batch scans.
+WIDTH = 500
+_PRIORITIES = 4
+_NO_FILTERS = dict.fromkeys(("topic", "entity_key", "since", "until", "error"))
+
+
+class Walk(NamedTuple):
+    """The jobs of an endpoint that had failed when a retry `began`, behind a position in the index job_due.
+
+    A job that fails again during the walk is passed over, so one retry uses at most one of its attempts.
+    """
+
+    destination: str
+    began: datetime
+    priority: int = 0
+    after_run_at: str = "-infinity"
+    after_id: int = 0
+
+
+class Batch(NamedTuple):
+    """How many jobs were `retried`, and the `rest` of the walk, if any."""
+
+    retried: int
+    rest: Walk | None
+
+
+async def retry_batch(transaction: Transaction, walk: Walk, *, actor: str, why: str | None) -> Batch:
+    """Makes the next jobs of a walk due."""
+    ids, rest = list[int](), None
+    while rest is None and walk.priority < _PRIORITIES:
+        rows = await transaction.fetch("retries", {**_NO_FILTERS, **walk._asdict(), "width": WIDTH})
+        ids += [row.id for row in rows if row.matches]
+        if rows and rows[-1].more:
+            rest = walk._replace(after_run_at=rows[-1].exact_run_at, after_id=rows[-1].id)
+        walk = Walk(walk.destination, walk.began, walk.priority + 1)
+    return Batch(await retry_jobs(transaction, walk.destination, ids, actor=actor, why=why), rest)
+
+
+async def retry_jobs(transaction: Transaction, name: str, ids: Sequence[int], *, actor: str, why: str | None) -> int:
+    """Makes those of these jobs due that wait for a retry, and wakes the replicas. Returns their number."""
+    rows = await transaction.fetch("retry", {"ids": sorted(ids), "reset_attempts": False, "actor": actor, "why": why})
+    await transaction.fetch("wake", {"destinations": [name]})
+    return len(rows)

@@ -1,0 +1,129 @@
+"""Ends the waits of an endpoint or of one job, after the tenant has repaired its receiver.
+
+A retry cannot multiply the requests to a third party. It brings attempts forward and adds none, except one probe. And
+each retry that ends a wait counts as a test against the tenant's allowance.
+"""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from relay.database.connection.pool import Transaction
+from relay.errors import AllowanceError, NotFoundError, RelayError
+from relay.operator.endpoints import allowance, backlog
+from relay.operator.endpoints.history import EndpointJob, find_job
+from relay.operator.endpoints.scope import Scope
+from relay.operator.endpoints.waiting import front_of_lane
+
+
+@dataclass(frozen=True, slots=True)
+class Retried:
+    """How many jobs were made due. With `more`, a replica continues with any others.
+
+    `probe` says that the endpoint waited for its next probe, which is now due.
+    """
+
+    retried: int
+    more: bool
+    probe: bool
+
+
+class Waits(NamedTuple):
+    """Whether jobs of an endpoint wait for their own `backoff`, and whether they wait for its next `probe`."""
+
+    backoff: bool = False
+    probe: bool = False
+
+
+async def waits(scope: Scope, name: str) -> Waits:
+    """Returns the waits that a retry of the endpoint would end."""
+    [rows] = await scope.database.transact(("endpoint_waits", {"tenant": scope.tenant, "name": name}))
+    return rows[0].into(Waits) if rows else Waits()
+
+
+async def retry_endpoint(scope: Scope, name: str) -> Retried:
+    """Makes all jobs of an endpoint due that wait after a failure, and its next probe.
+
+    Raises NotFoundError, AllowanceError, or RelayError if the endpoint gets no requests.
+    """
+    async with scope.transaction() as transaction:
+        await _lock_active(scope, transaction, name)
+        found = await _waits(scope, transaction, name)
+        if not any(found):
+            return Retried(0, more=False, probe=False)
+        await _begin(scope, transaction, name, probe=found.probe)
+        batch = await _end_backoff(scope, transaction, name)
+    return Retried(batch.retried, more=batch.rest is not None, probe=found.probe)
+
+
+async def retry_job(scope: Scope, job_id: int) -> EndpointJob:
+    """Ends the waits that delay a job: its own, that of the first job of its entity, and that of its endpoint.
+
+    Changes nothing if there is none. Raises NotFoundError, AllowanceError, or RelayError if a retry cannot help.
+    """
+    job = await find_job(scope, job_id)
+    if job.finished_at is not None:
+        raise RelayError(f"the job is {job.status}, so it waits for no retry; only a resend sends it again")
+    first = [*await front_of_lane(scope, job), job][0]
+    if first.status == "dead":
+        raise RelayError(f"the job waits behind job {first.id} of its entity, which is dead; resend or skip that one")
+    async with scope.transaction() as transaction:
+        try:
+            await _lock_active(scope, transaction, job.endpoint)
+        except NotFoundError:
+            raise RelayError("the job's endpoint was deleted, so it cannot be retried") from None
+        [(now,)] = await transaction.fetch("now", {})
+        ids = {each.id for each in (first, job) if each.attempts and each.due_at and each.due_at > now}
+        probe = (await _waits(scope, transaction, job.endpoint)).probe
+        if ids or probe:
+            await _begin(scope, transaction, job.endpoint, probe=probe, job=job.id)
+            await backlog.retry_jobs(transaction, job.endpoint, list(ids), actor=scope.actor, why=scope.why)
+    return await find_job(scope, job_id)
+
+
+async def after_change(scope: Scope, transaction: Transaction, name: str, *, counted: bool) -> None:
+    """Ends the backoff of jobs that failed at another URL or with other headers. Beyond the allowance, it stays.
+
+    The change may have been `counted` already, for its probe.
+    """
+    if not (await _waits(scope, transaction, name)).backoff:
+        return
+    if not counted:
+        try:
+            await allowance.take(scope, transaction, "test")
+        except AllowanceError:
+            return
+    await _end_backoff(scope, transaction, name)
+
+
+async def _lock_active(scope: Scope, transaction: Transaction, name: str) -> None:
+    row = await scope.lock(transaction, name)
+    if row.state != "active":
+        remedy = "resumed" if row.state == "paused" else "enabled"
+        raise RelayError(f"the endpoint is {row.state}, so nothing is retried until it is {remedy}")
+    if row.fault:
+        raise RelayError(f"the endpoint gets nothing until this is corrected: {row.fault}")
+
+
+async def _waits(scope: Scope, transaction: Transaction, name: str) -> Waits:
+    [row] = await transaction.fetch("endpoint_waits", {"tenant": scope.tenant, "name": name})
+    return row.into(Waits)
+
+
+async def _begin(scope: Scope, transaction: Transaction, name: str, *, probe: bool, **detail: object) -> None:
+    """Counts and records a retry. With `probe`, the endpoint's next one becomes due."""
+    try:
+        await allowance.take(scope, transaction, "test")
+    except AllowanceError as error:
+        raise AllowanceError(f"a retry counts as a test, and {error}", retry_after_s=error.retry_after_s) from None
+    await scope.record(transaction, "endpoint retry", name, **detail)
+    if probe:
+        await transaction.fetch("endpoint_probe_now", {"name": name})
+
+
+async def _end_backoff(scope: Scope, transaction: Transaction, name: str) -> backlog.Batch:
+    """Retries the first batch of jobs, and leaves the others to a replica."""
+    [(now,)] = await transaction.fetch("now", {})
+    batch = await backlog.retry_batch(transaction, backlog.Walk(name, now), actor=scope.actor, why=scope.why)
+    if batch.rest is not None:
+        await transaction.fetch("endpoint_chore_retry", {"names": [name]})
+    return batch

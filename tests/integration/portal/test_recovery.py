@@ -1,0 +1,65 @@
+"""What the portal shows and offers after attempts have failed."""
+
+import re
+
+from relay.operator.endpoints import changes
+from tests.integration.portal.site import event, text
+from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
+from tests.integration.tenants.test_probes import PROBING
+
+
+async def offers_retry(customer, *paths):
+    return ["Retry now" in await customer.read(path) for path in paths]
+
+
+async def test_a_retry_is_offered_only_while_it_would_end_a_wait(acme, customer, connection):
+    name = await added(acme)
+    pages = (f"/endpoints/{name}", f"/endpoints/{name}/resend")
+    first = event(await job(connection, "acme", BACKING_OFF, entity_key="a"))
+    behind = event(await job(connection, "acme", {"status": "'blocked'"}, entity_key="a"))
+    await job(connection, "acme", BLOCKING, entity_key="b")
+    behind_dead = event(await job(connection, "acme", {"status": "'blocked'"}, entity_key="b"))
+    assert await offers_retry(customer, *pages, first, behind, behind_dead) == [True, True, True, True, False]
+
+    answer = await customer.post(f"{first}/retry")
+    assert "You have asked for a retry" in await customer.read(answer.headers["location"])
+    assert await offers_retry(customer, *pages, first, behind) == [False] * 4
+
+    await connection.execute(PROBING)
+    assert await offers_retry(customer, *pages, first, behind_dead) == [True, True, True, False]
+    await changes.pause(acme, name)
+    assert await offers_retry(customer, *pages, first) == [False] * 3
+
+
+async def test_the_resend_tab_names_the_events_that_wait_after_failures(acme, customer, connection):
+    tab = f"/endpoints/{await added(acme)}/resend"
+    assert "Attempts have failed" not in await customer.read(tab)
+    await job(connection, "acme", BACKING_OFF)
+    for page in (await customer.read(tab), text(await customer.post(tab, {"since": "1h"}))):
+        assert "Attempts have failed, and 1 event is still waiting" in page
+        assert not re.search("No event has failed|0 failed", page)
+
+
+async def test_an_event_shows_its_attempt_and_the_schedule(acme, customer, connection):
+    await added(acme)
+    job_id = await job(connection, "acme", BACKING_OFF)
+    await failed(connection, job_id)
+    page = await customer.read(event(job_id))
+    assert "Attempt 3 of 12 failed" in page
+    assert "Between the 12 attempts we wait at least 1 s (11 times)." in page
+
+
+async def test_a_resent_event_keeps_its_first_delivery_among_the_attempts(acme, customer, connection):
+    await added(acme)
+    job_id = await job(connection, "acme", DONE)
+    await customer.post(f"{event(job_id)}/resend")
+    await failed(connection, job_id)
+    assert re.search("1 of 12 Failed .* 3 of 12 Delivered HTTP 204", await customer.read(event(job_id)))
+
+
+async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connection):
+    name = await added(acme)
+    for state in (DONE, DONE, DEAD, BACKING_OFF):
+        await job(connection, "acme", state)
+    for path in ("/", f"/endpoints/{name}"):
+        assert "2 delivered 1 failed 1 retrying Delivered " in await customer.read(path)

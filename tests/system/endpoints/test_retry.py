@@ -1,0 +1,85 @@
+"""A repaired receiver waits out neither a backoff nor a Retry-After."""
+
+import asyncio
+
+import pytest
+
+from tests.support.endpoints import enable
+from tests.support.receiver import accept, status
+from tests.support.table import until, value
+from tests.system.endpoints.tenants import add, ends, insert, numbers
+
+SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600}, "probe_cap_s": 3_600}
+WAITS = "SELECT status = 'pending' AND run_at > now() + interval '50 min' FROM outbox.job WHERE id = %s"
+CHANGE_URL = "SELECT outbox.change_endpoint('acme', %s, url => %s)"
+GO_AWAY = status(429, Retry_After="99999999")
+
+
+@pytest.mark.parametrize("how", ["endpoint", "job", "sql"])
+async def test_a_retry_after_of_years_ends_and_the_jobs_arrive_in_order(installation, connection, receiver, how):
+    await enable(installation, SLOW)
+    name = await add(connection, "acme", receiver.url())
+    jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
+    receiver.answer = GO_AWAY
+    await installation.start()
+    await until(connection, WAITS, jobs[0])
+    receiver.answer = accept
+
+    if how == "sql":
+        await connection.execute(CHANGE_URL, (name, receiver.url("/new")))
+    else:
+        done = await installation.command("endpoint", "retry", name, *([str(jobs[1])] if how == "job" else []))
+        assert done.code == 0, done.error
+
+    await ends(connection, jobs[-1], "done")
+    assert numbers(receiver.arrivals) == [0, 0, 1, 2]
+
+
+async def test_a_late_retry_after_of_the_former_url_holds_back_no_other_job(installation, connection, receiver):
+    await enable(installation, SLOW)
+    name, may_answer = await add(connection, "acme", receiver.url("/old")), asyncio.Event()
+
+    async def answer(arrival):
+        if arrival.path == "/new":
+            return await accept(arrival)
+        await may_answer.wait()
+        return await GO_AWAY(arrival)
+
+    receiver.answer = answer
+    await installation.start()
+    first = await insert(connection, "acme")
+    await receiver.wait_arrived(1)
+    await connection.execute(CHANGE_URL, (name, receiver.url("/new")))
+    await ends(connection, await insert(connection, "acme"), "done")
+    may_answer.set()
+    await until(connection, WAITS, first)
+
+    await ends(connection, await insert(connection, "acme"), "done")
+
+
+async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(installation, connection, receiver):
+    """An open request keeps the replica's queue, and a locked row keeps the Retry-After out of the database."""
+    await enable(installation, SLOW)
+    name, may_answer = await add(connection, "acme", receiver.url()), [asyncio.Event(), asyncio.Event()]
+
+    async def answer(arrival):
+        [number] = numbers([arrival])
+        await may_answer[number].wait()
+        return await (accept if number else GO_AWAY)(arrival)
+
+    receiver.answer = answer
+    refused, _ = [await insert(connection, "acme", number) for number in range(2)]
+    await installation.start()
+    await receiver.wait_arrived(2)
+    async with connection.transaction():
+        await connection.execute("SELECT FROM outbox.endpoint FOR UPDATE")
+        may_answer[0].set()
+        await until(connection, WAITS, refused)
+    receiver.answer = accept
+
+    assert (await installation.command("endpoint", "retry", name)).code == 0
+    await until(connection, "SELECT run_at <= now() FROM outbox.job WHERE id = %s", refused)
+    may_answer[1].set()
+
+    await ends(connection, refused, "done")
+    assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 1
