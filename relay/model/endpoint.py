@@ -92,3 +92,11 @@ class EndpointPolicy:
     rotation_overlap_s: float
     tests_per_hour: int
     resends_per_hour: int
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointWarning:
+    """What is probably not meant in an endpoint that was saved. Its tenant may read `text`."""
+
+    code: Literal["no_allowed_address", "duplicate_url", "headers_removed"]
+    text: str

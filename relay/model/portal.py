@@ -1,8 +1,10 @@
 """Values of the portal, in which the customers of an application look after their endpoints."""
 
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, Self
 from urllib.parse import urlsplit
+
+THEMES = ("auto", "light", "dark")
 
 
 class Logo(NamedTuple):
@@ -10,6 +12,28 @@ class Logo(NamedTuple):
 
     content: bytes
     media_type: str
+
+
+class Look(NamedTuple):
+    """How the application wants the pages of one link to look. It grants nothing, so it travels in their URLs."""
+
+    theme: str = "auto"
+    hide_header: bool = False
+
+    @classmethod
+    def read(cls, text: str) -> Self:
+        """Returns the look of a `text`. Unknown words are ignored."""
+        words = text.split("-")
+        return cls(next((each for each in words if each in THEMES), "auto"), "bare" in words)
+
+    @property
+    def text(self) -> str:
+        """The look for a URL, such as `dark-bare`; empty for the default."""
+        return "-".join(filter(None, ("" if self.theme == "auto" else self.theme, "bare" if self.hide_header else "")))
+
+    def segment(self, session: str) -> str:
+        """Returns the part of the path that names a session with this look."""
+        return f"{session}-{self.text}" if self.text else session
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.database.store.rows import as_jsonb
 from relay.errors import InvalidFieldError
-from relay.model.portal import PortalPolicy
+from relay.model.portal import THEMES, Look, PortalPolicy
 from relay.operator.endpoints.scope import check_tenant, check_text
 
 #: How long a row outlasts its session, so that a page which was left open still leads to its link's `return_url`.
@@ -72,12 +72,16 @@ class PortalSessions:
         by: str | None = None,
         label: str | None = None,
         return_url: str | None = None,
+        theme: str = "auto",
+        hide_header: bool = False,
     ) -> PortalLink:
         """Returns a new link for a tenant. `by` names its user in the audit log. Raises InvalidFieldError."""
         check_tenant(tenant)
         for name, text in (("by", by), ("label", label)):
             if text is not None and not (0 < len(text) <= _LONGEST_NAME and text.isprintable()):
                 raise InvalidFieldError(name, f"expected 1 to {_LONGEST_NAME} printable characters")
+        if theme not in THEMES:
+            raise InvalidFieldError("theme", "expected auto, light or dark")
         try:
             return_url = None if return_url is None else checked_return_url(return_url)
         except ValueError as error:
@@ -93,8 +97,10 @@ class PortalSessions:
             "link_s": self._policy.link_s,
         }
         [[stored]] = await self._database.transact(("portal_link", parameters))
+        look = Look(theme, hide_header).text
+        query = f"?look={look}" if look else ""
         # Browsers send a fragment to no server, so the token is in no access log and in no Referer.
-        return PortalLink(f"{self._policy.url}/open#{token}", stored.expires_at)
+        return PortalLink(f"{self._policy.url}/open{query}#{token}", stored.expires_at)
 
     async def open(self, link_token: str) -> Opening:
         """Uses a link."""

@@ -158,6 +158,11 @@ def is_address(host: str) -> bool:
     return True
 
 
+def is_documentation_name(host: str) -> bool:
+    """Whether a host in lower case is below `.example`, which RFC 2606 reserves for documentation."""
+    return host.removesuffix(".").endswith(".example")
+
+
 def _reached(ip: _Address) -> tuple[_Address, ...]:
     """Returns the addresses that packets to `ip` are routed to: those that it embeds, or itself."""
     if isinstance(ip, IPv4Address):

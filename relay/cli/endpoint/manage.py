@@ -18,8 +18,10 @@ from relay.cli.endpoint.session import (
 )
 from relay.cli.options import all_of, dry_run_option, json_option, yes_option
 from relay.cli.runner import async_command, remark, require_confirmation
+from relay.model.endpoint import EndpointWarning
 from relay.operator.endpoints import changes, erasure, oversight, viewing
 from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.text import counted, escaped
@@ -59,6 +61,11 @@ def _print(endpoint: Endpoint, *, as_json: bool) -> None:
     click.echo(output.as_json(endpoint) if as_json else text.endpoint_text(endpoint))
 
 
+def _warn(warnings: list[EndpointWarning]) -> None:
+    for each in warnings:
+        remark(f"warning: {each.text}")
+
+
 @click.command()
 @click.argument("tenant")
 @click.argument("url", callback=text_or_reference)
@@ -86,9 +93,11 @@ async def add(
     Example: relay endpoint add acme https://acme.example/hooks --topic 'order.*'
     """
     async with of_tenant(context, tenant, by, why) as scope:
-        added = await changes.add(scope, Fields(**fields), secret=secret, idempotency_key=key)
+        added = await Saving().add(scope, Fields(**fields), secret=secret, idempotency_key=key)
     if not added.created:
-        remark("an endpoint has this key already, and was not changed")
+        differs = f"; it differs in {', '.join(added.differs)}" if added.differs else ""
+        remark(f"an endpoint has this key already, and was not changed{differs}")
+    _warn(added.warnings)
     click.echo(output.as_json(added) if as_json else f"{text.endpoint_text(added.endpoint)}\n\n{added.secret}")
 
 
@@ -157,7 +166,9 @@ async def change(
     if Fields(**fields) == Fields():
         raise click.UsageError("nothing to change: pass an option such as --url or --topic")
     async with of_endpoint(context, name, by, why) as scope:
-        _print(viewing.withheld(await changes.change(scope, name, Fields(**fields))), as_json=as_json)
+        changed = await Saving().change(scope, name, Fields(**fields))
+    _warn(changed.warnings)
+    _print(viewing.withheld(changed), as_json=as_json)
 
 
 def _state_command(word: str, act: Callable[[Scope, str], Awaitable[Endpoint]], effect: str) -> click.Command:

@@ -83,13 +83,15 @@ def jobs_text(jobs: Sequence[EndpointJob]) -> str:
 
 
 def trial_text(trial: "Trial") -> str:
-    """The outcome of a test event, and the start of the response."""
+    """The outcome of a test event, the start of the response, and the headers of the request."""
     start = f"{trial.endpoint}, {trial.topic}, after {trial.duration_s:.3f} s"
     if trial.delivered:
         outcome = click.style(f"{start}: delivered, status {trial.status}", fg="green")
     else:
         outcome = click.style(f"{start}: not delivered, {escaped(trial.error or '')}", fg="red")
-    return f"{outcome}\nresponse: {escaped(trial.response)}" if trial.response else outcome
+    response = [f"response: {escaped(trial.response)}"] if trial.response else []
+    headers = [escaped(f"  {name}: {value}") for name, value in trial.request_headers.items()]
+    return "\n".join([outcome, *response, "request headers:", *headers])
 
 
 def erased_text(erased: ErasedTenant, *, dry_run: bool) -> str:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from relay.config.endpoint_input import checked_filter, checked_headers, checked_secret, checked_url
 from relay.database.store.rows import as_jsonb
 from relay.errors import InvalidFieldError
-from relay.model.endpoint import Credentials, EndpointState, SigningSecret
+from relay.model.endpoint import Credentials, EndpointState, EndpointWarning, SigningSecret
 from relay.operator.endpoints import allowance, retrying, sealing, viewing
 from relay.operator.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
 from relay.operator.endpoints.viewing import Endpoint
@@ -35,11 +35,17 @@ class Fields:
 
 @dataclass(frozen=True, slots=True)
 class Added:
-    """An endpoint and its signing secret. It was not `created` if an earlier one has the same idempotency key."""
+    """An endpoint and its signing secret. It was not `created` if an earlier one has the same idempotency key.
+
+    That one stays as it is, and `differs` names the fields in which it is not what the request asks for. A field that
+    the request omits counts with its default. The endpoint exists in spite of its `warnings`.
+    """
 
     endpoint: Endpoint
     secret: str = field(repr=False)
     created: bool
+    differs: list[str]
+    warnings: list[EndpointWarning] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +72,9 @@ async def add(scope: Scope, fields: Fields, *, secret: str | None = None, idempo
             await sealing.store(transaction, scope.keyring, [sealing.Change(name, scope.tenant, credentials)])
         else:
             credentials = scope.credentials(await scope.lock(transaction, name))
-    return Added(await viewing.show(scope, name, with_url=True), credentials.secrets[0].text, created)
+    endpoint = await viewing.show(scope, name, with_url=True)
+    differs = [] if created else _differences(fields, secret, endpoint, credentials)
+    return Added(endpoint, credentials.secrets[0].text, created, differs)
 
 
 async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointState | None = None) -> Endpoint:
@@ -128,6 +136,31 @@ def _checked(scope: Scope, fields: Fields) -> Fields:
     if fields.filter is not None and fields.filter != NO_FILTER:
         checked_filter(fields.filter)
     return fields if fields.url is None else replace(fields, url=checked_url(fields.url, scope.policy))
+
+
+def _differences(wanted: Fields, secret: str | None, endpoint: Endpoint, stored: Credentials) -> list[str]:
+    """Returns the names of the fields that differ in meaning. The defaults are those of outbox.add_endpoint."""
+    pairs = {
+        "url": (wanted.url, stored.url),
+        "topics": (set(wanted.topics or "*"), set(endpoint.topics)),
+        "description": (wanted.description or "", endpoint.description),
+        "headers": tuple(
+            {name.lower(): value for name, value in each} for each in ((wanted.headers or {}).items(), stored.headers)
+        ),
+        "filter": (_meaning(wanted.filter), _meaning(endpoint.filter_text)),
+        "on_dead": (wanted.on_dead or "skip", endpoint.on_dead),
+        "secret": (secret or stored.secrets[0].text, stored.secrets[0].text),
+    }
+    return [name for name, (one, other) in pairs.items() if one != other]
+
+
+def _meaning(filter_text: str | None) -> object:
+    if filter_text is None or filter_text == NO_FILTER:
+        return None
+    try:
+        return checked_filter(filter_text, in_force=True).predicate
+    except InvalidFieldError:  # SQL stores any JSON object
+        return filter_text
 
 
 def _arguments(scope: Scope, fields: Fields) -> dict[str, object]:

@@ -15,7 +15,7 @@ from relay.operator.endpoints import allowance
 from relay.operator.endpoints.scope import Scope
 from relay.rules.classify import classify
 from relay.rules.endpoint_attempt import concealed
-from relay.rules.endpoint_destination import as_destination
+from relay.rules.endpoint_destination import as_destination, origin_of
 from relay.rules.redact import credentials
 from relay.rules.request import headers
 from relay.rules.response import kept_body
@@ -27,7 +27,8 @@ class Trial:
     """The result of a test event.
 
     `status` is null without an answer, and `error` if the endpoint accepted the event. `response` has at most the first
-    4 KiB of the answer's body, without the endpoint's credentials.
+    4 KiB of the answer's body, without the endpoint's credentials. `request_headers` has the headers as they were sent,
+    but `[withheld]` for the value of each of the endpoint's own.
     """
 
     endpoint: str
@@ -38,6 +39,7 @@ class Trial:
     duration_s: float
     error: str | None
     response: str
+    request_headers: dict[str, str]
 
 
 async def send_test(scope: Scope, name: str, topic: str | None = None) -> Trial:
@@ -103,4 +105,12 @@ async def _send(destination: Destination, job: Job) -> Trial:
         duration_s=duration_s,
         error=None if isinstance(outcome, Delivered) else f"{error_class}: {outcome.detail}",
         response=response.decode(errors="replace"),
+        request_headers=_shown(destination, sent, job.body),
     )
+
+
+def _shown(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:
+    """Adds the two headers that the sender writes. Any header of the tenant may be a credential, however short."""
+    own = {name: "[withheld]" for name, _ in destination.headers}
+    host = origin_of(destination.url).partition("://")[2]
+    return {"Host": host, **dict(sent), **own, "Content-Length": str(len(body))}

@@ -3,7 +3,7 @@
 import contextlib
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 
 from relay.config.endpoint_input import checked_filter, shown_filter
 from relay.database.row import Row
@@ -59,6 +59,9 @@ class Endpoint:
     why: str
 
 
+_Shown = TypeVar("_Shown", bound=Endpoint)
+
+
 async def list_endpoints(scope: Scope, *, with_url: bool) -> list[Endpoint]:
     """Returns the endpoints of the tenant, oldest first. Without `with_url` they contain no credential."""
     return await _read(scope, None, with_url=with_url)
@@ -72,7 +75,7 @@ async def show(scope: Scope, name: str, *, with_url: bool) -> Endpoint:
     return found[0]
 
 
-def withheld(endpoint: Endpoint) -> Endpoint:
+def withheld(endpoint: _Shown) -> _Shown:
     """Returns the endpoint without its URL and the names of its headers."""
     return replace(endpoint, url=None, header_names=None)
 

@@ -67,7 +67,9 @@ paths:
             type: string
             minLength: 1
             maxLength: 255
-            description: If an endpoint of the tenant has this key, it is returned unchanged and `created` is false.
+            description: >-
+              If an endpoint of the tenant has this key, it is returned unchanged, `created` is false, and `differs`
+              names the fields in which it is not what this request asks for.
       returns: Added
   /v1/tenants/{tenant}/endpoints/{name}:
     get:
@@ -85,7 +87,7 @@ paths:
       tags: *tenants
       parameters: *endpoint
       takes: {properties: *fields}
-      returns: Endpoint
+      returns: ChangedEndpoint
     delete:
       operationId: deleteEndpoint
       summary: Delete an endpoint, and discard its waiting jobs
@@ -242,6 +244,8 @@ paths:
           by: {type: string, maxLength: 80, description: 'Who uses the session, for the audit log.'}
           label: {type: string, maxLength: 80, description: "The tenant's name, which every page shows."}
           return_url: {type: string, description: Replaces `portal.return_url` for this session.}
+          theme: {type: string, enum: [auto, light, dark], default: auto, description: '`auto` follows the browser.'}
+          hide_header: {type: boolean, default: false, description: 'Hides the logo, the name, the label and the link back.'}
       returns: PortalLink
   /v1/tenants/{tenant}/portal/revoke:
     post:

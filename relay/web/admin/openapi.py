@@ -19,6 +19,7 @@ from relay.operator.endpoints.oversight import FoundEndpoints
 from relay.operator.endpoints.resending import Resent
 from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.rotation import CurrentSecret
+from relay.operator.endpoints.saving import ChangedEndpoint
 from relay.operator.endpoints.trial import Trial
 from relay.operator.jobs import Cancelled
 from relay.operator.listing import JobPage
@@ -35,6 +36,7 @@ from relay.web.admin.service import JobView, Overview
 # The types that responses contain. Those of their fields are added.
 _TYPES = (
     Cancelled,
+    ChangedEndpoint,
     Forecast,
     JobPage,
     JobSummary,

@@ -18,6 +18,7 @@ from relay.operator.endpoints.scope import Scope
 from tests.conftest import EMPTY, Connection
 from tests.integration.tenants.policy import POLICY
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
+from tests.support.names import names  # noqa: F401 - a fixture
 from tests.support.replica import Installation
 
 # Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.

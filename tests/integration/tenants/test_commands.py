@@ -7,6 +7,7 @@ from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, URL, added, job, rows
 from tests.support.endpoints import SECTION
+from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 
 
@@ -68,3 +69,19 @@ async def test_an_erasure_reports_what_it_keeps(
     kept = await job(connection, "acme", destination="billing")
     assert "1 job kept" in await said(installation, "endpoint erase-tenant acme --yes", code=5)
     assert await rows(connection, "SELECT id FROM outbox.job") == [(kept,)]
+
+
+async def test_saving_prints_its_warnings_and_what_differs(installation: Installation, acme: Scope) -> None:
+    name = await added(acme, headers={"X-Key": "a"})
+    assert f"relay: warning: {name} has the same URL" in await said(installation, f"endpoint add acme {URL} --key k")
+    assert "was not changed; it differs in url" in await said(installation, f"endpoint add acme {URL}2 --key k")
+    moved = await said(installation, f"endpoint change {name} --url https://127.0.0.1:9/")
+    assert "relay: warning: the headers were removed" in moved
+
+
+async def test_a_test_prints_the_headers_of_its_request(
+    installation: Installation, acme: Scope, receiver: Receiver
+) -> None:
+    printed = await said(installation, f"endpoint test {await added(acme, receiver.url(), headers={'X-Key': 'a'})}")
+    assert f"  webhook-id: {receiver.arrivals[0].key}\n" in printed
+    assert "  X-Key: [withheld]\n" in printed

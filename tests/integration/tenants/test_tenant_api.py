@@ -212,3 +212,22 @@ async def test_without_the_section_every_route_says_so(database: str, owned: Own
         for method, path in FOR_ENDPOINTS:
             answer = await send(admin, method, path, owned)
             assert (answer.status_code, "no section endpoints" in answer.text) == (409, True), path
+
+
+async def test_a_response_has_its_warnings_and_what_differs(application: httpx.AsyncClient, acme: Scope) -> None:
+    name, path = await added(acme, headers={"X-Key": "a"}), f"{API}/v1/tenants/acme/endpoints"
+    first, second = [
+        (await application.post(path, json={"url": url, "idempotency_key": "k"})).json() for url in (URL, URL + "2")
+    ]
+    assert ([each["code"] for each in first["warnings"]], first["differs"]) == (["duplicate_url"], [])
+    assert (second["endpoint"], second["created"], second["differs"]) == (first["endpoint"], False, ["url"])
+    moved = (await application.patch(f"{path}/{name}", json={"url": "https://127.0.0.1:9/"})).json()
+    assert (moved["name"], [each["code"] for each in moved["warnings"]]) == (name, ["headers_removed"])
+
+
+async def test_a_link_carries_its_look_and_an_unknown_theme_is_refused(application: httpx.AsyncClient) -> None:
+    path = f"{API}/v1/tenants/acme/portal/link"
+    assert "/open#" in (await application.post(path)).json()["url"]
+    chosen = await application.post(path, json={"theme": "dark", "hide_header": True})
+    assert "/open?look=dark-bare#" in chosen.json()["url"]
+    assert (await application.post(path, json={"theme": "blue"})).json()["field"] == "theme"

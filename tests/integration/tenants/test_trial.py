@@ -58,3 +58,11 @@ async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: Scope,
     with pytest.raises(RelayError, match="the operator has disabled"):
         await send_test(acme, name)
     assert receiver.arrivals == []
+
+
+async def test_the_result_has_the_headers_that_arrived_without_the_endpoints_own_values(
+    acme: Scope, receiver: Receiver
+) -> None:
+    tried = await send_test(acme, await added(acme, receiver.url("/hunter2"), headers={"X-Pin": "1234"}))
+    assert tried.request_headers == {**receiver.arrivals[0].headers, "X-Pin": "[withheld]"}
+    assert "hunter2" not in str(tried)

@@ -20,6 +20,7 @@ from relay.operator.endpoints import (
     trial,
     viewing,
 )
+from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.scope import Scope, check_text
 from relay.rules.json_text import read_json
 from relay.web.admin.endpoints.call import Call
@@ -37,6 +38,7 @@ class Handlers:
 
     def __init__(self, service: AdminService) -> None:
         self._service = service
+        self._saving = Saving()
         self._tests = asyncio.Semaphore(_TESTS_AT_ONCE)
 
     def by_operation(self) -> dict[str, Handler]:
@@ -91,13 +93,13 @@ class Handlers:
 
     async def _add(self, call: Call) -> object:
         secret, key = call.given.get("secret"), call.given.get("idempotency_key")
-        return await changes.add(self._scope(call), call.fields, secret=secret, idempotency_key=key)
+        return await self._saving.add(self._scope(call), call.fields, secret=secret, idempotency_key=key)
 
     async def _show(self, call: Call) -> object:
         return await self._on_endpoint(partial(viewing.show, with_url=call.role != "viewer"), call)
 
     async def _change(self, call: Call) -> object:
-        return await self._on_endpoint(partial(changes.change, fields=call.fields), call)
+        return await self._on_endpoint(partial(self._saving.change, wanted=call.fields), call)
 
     async def _secret(self, call: Call) -> object:
         if call.role == "viewer":
@@ -141,6 +143,8 @@ class Handlers:
             by=call.given.get("by") or None,
             label=call.given.get("label") or None,
             return_url=call.given.get("return_url"),
+            theme=call.given.get("theme", "auto"),
+            hide_header=call.given.get("hide_header", False),
         )
 
     async def _revoke(self, call: Call) -> object:

@@ -1,0 +1,80 @@
+"""Adds and changes endpoints for a person, and warns of what is allowed but probably not meant."""
+
+import asyncio
+from dataclasses import dataclass, fields, replace
+
+from relay.config.url import host
+from relay.errors import ShortageError
+from relay.http.resolver import Resolver
+from relay.model.endpoint import EndpointWarning
+from relay.operator.endpoints import changes, viewing
+from relay.operator.endpoints.changes import Added, Fields
+from relay.operator.endpoints.scope import Scope
+from relay.operator.endpoints.viewing import Endpoint
+from relay.rules.egress import is_documentation_name, refusal
+
+_LOOK_UP_S = 2.0
+_LOOK_UPS_AT_ONCE = 32
+
+# A name that does not resolve gets the same warning as a refused one, or a tenant could probe for internal names.
+_NO_ADDRESS = EndpointWarning(
+    "no_allowed_address", "the URL's host has no address to which webhooks may be sent, so every attempt will fail"
+)
+_HEADERS_REMOVED = EndpointWarning(
+    "headers_removed", "the headers were removed, because the URL has another scheme, host or port; set them again"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedEndpoint(Endpoint):
+    """An Endpoint after a change. The change was saved in spite of its `warnings`."""
+
+    warnings: list[EndpointWarning]
+
+
+class Saving:
+    """Has name look-ups of its own, so names that hang delay no delivery. It connects to no endpoint."""
+
+    def __init__(self) -> None:
+        self._resolver = Resolver(_LOOK_UPS_AT_ONCE)
+
+    async def add(
+        self, scope: Scope, wanted: Fields, *, secret: str | None = None, idempotency_key: str | None = None
+    ) -> Added:
+        """Like `changes.add`. A repeated request gets the warnings too, since the first response may have been lost."""
+        before = await viewing.list_endpoints(scope, with_url=True)
+        added = await changes.add(scope, wanted, secret=secret, idempotency_key=idempotency_key)
+        return replace(added, warnings=await self._of_url(scope, added.endpoint, before))
+
+    async def change(self, scope: Scope, name: str, wanted: Fields) -> ChangedEndpoint:
+        """Like `changes.change`. Only a change that has a URL gets warnings."""
+        before = [] if wanted.url is None else await viewing.list_endpoints(scope, with_url=True)
+        changed = await changes.change(scope, name, wanted)
+        warnings = [] if wanted.url is None else await self._of_url(scope, changed, before)
+        had_headers = any(each.header_names for each in before if each.name == name)
+        if had_headers and wanted.headers is None and not changed.header_names:
+            warnings.append(_HEADERS_REMOVED)
+        values = {each.name: getattr(changed, each.name) for each in fields(changed)}
+        return ChangedEndpoint(**values, warnings=warnings)
+
+    async def _of_url(self, scope: Scope, saved: Endpoint, existing: list[Endpoint]) -> list[EndpointWarning]:
+        if saved.url is None:
+            return []
+        warnings = [_NO_ADDRESS] if await self._lacks_address(host(saved.url), scope.policy.template.egress) else []
+        if twin := next((each for each in existing if each.url == saved.url and each.name != saved.name), None):
+            text = f"{twin.name} has the same URL, so an event to which both subscribe arrives twice"
+            warnings.append(EndpointWarning("duplicate_url", text))
+        return warnings
+
+    async def _lacks_address(self, name: str, egress: str | tuple[str, ...]) -> bool:
+        """Whether the sender would find no allowed address now. False if the answer is not known in time."""
+        if is_documentation_name(name):
+            return False
+        try:
+            async with asyncio.timeout(_LOOK_UP_S):
+                addresses = await self._resolver.resolve(name)
+        except (TimeoutError, ShortageError):
+            return False
+        except OSError:
+            return True
+        return all(refusal(each, egress) for each in addresses)
