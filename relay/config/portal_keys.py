@@ -34,18 +34,24 @@ class PortalKeys:
         return any(hmac.compare_digest(_mac(key, random)[:_TAG_BYTES], tag) for key in self._signers)
 
     def hide(self, tenant: str, text: str) -> str:
-        """Return `text` encrypted for a URL of this tenant. A job's id would reveal the volume of all tenants.
-
-        The nonce is derived from the content, so an event always has the same URL.
-        """
-        nonce = _mac(self._nonces, f"{tenant}\0{text}".encode())[:_NONCE_BYTES]
-        return _text(bytes(self._ciphers[0].encrypt(text.encode(), tenant.encode(), nonce)))
+        """Return `text` encrypted for a URL of this tenant. A job's id would reveal the volume of all tenants."""
+        return self.encrypt(tenant, text.encode())
 
     def reveal(self, tenant: str, hidden: str) -> str | None:
         """Return the text that `hide` was given for this tenant; None for anything else."""
+        data = self.decrypt(tenant, hidden)
+        return None if data is None else data.decode()
+
+    def encrypt(self, context: str, data: bytes) -> str:
+        """Return `data` encrypted for a URL. The nonce is derived from the content, so an event keeps its URL."""
+        nonce = _mac(self._nonces, f"{context}\0".encode() + data)[:_NONCE_BYTES]
+        return _text(bytes(self._ciphers[0].encrypt(data, context.encode(), nonce)))
+
+    def decrypt(self, context: str, text: str) -> bytes | None:
+        """Return the data that `encrypt` was given with this context; None for anything else."""
         for cipher in self._ciphers:
             try:
-                return cipher.decrypt(_bytes(hidden), tenant.encode()).decode()
+                return cipher.decrypt(_bytes(text), context.encode())
             except (self._forged, ValueError):  # the latter for a text that is shorter than a tag
                 continue
         return None

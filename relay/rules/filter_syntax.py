@@ -25,7 +25,8 @@ OPERATORS = ("eq", "in", "lt", "lte", "gt", "gte", "prefix", "exists")
 _STEP = re.compile(
     r"""\.(?P<name>[^\W\d]\w*)|\[(?:(?P<index>0|-?[1-9][0-9]{0,8})|'(?P<single>[^'\\]*)'|(?P<double>"(?:[^"\\]|\\.)*"))]"""
 )
-_EXAMPLE = "{path: $.total, gte: 100}"
+# Examples are JSON, which tenants must write and which is YAML too.
+_EXAMPLE = '{"path": "$.total", "gte": 100}'
 _PATHS = "expected a path such as $.customer.id, $.items[0] or $['content-type']; wildcards and slices are not allowed"
 
 #: The keys and indexes that lead to a part of the filter.
@@ -100,7 +101,7 @@ class _Reader:
             case "in" if isinstance(operand, list) and operand:
                 return _one_of(path, [self._value(each, (*place, index)) for index, each in enumerate(operand)])
             case "in":
-                raise FilterError(place, "expected a list of at least one value, such as [EUR, USD]")
+                raise FilterError(place, 'expected a list of at least one value, such as ["EUR", "USD"]')
             case "exists" if isinstance(operand, bool):
                 return Exists(path, operand)
             case "exists":

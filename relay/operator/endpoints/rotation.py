@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
 from relay.config.endpoint_input import checked_secret
-from relay.errors import InvalidFieldError
+from relay.errors import InvalidFieldError, RelayError
 from relay.model.endpoint import SigningSecret
 from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, check_text
@@ -32,12 +32,13 @@ async def show_secret(scope: Scope, name: str) -> CurrentSecret:
 
 
 async def rotate(
-    scope: Scope, name: str, *, secret: str | None = None, overlap_s: float | None = None
+    scope: Scope, name: str, *, secret: str | None = None, overlap_s: float | None = None, replacing: str | None = None
 ) -> CurrentSecret:
     """Gives the endpoint a new or an imported secret. Importing the current one again changes nothing.
 
     The earlier secrets sign too for `overlap_s`, which is `rotation_overlap_s` by default and at most. Raises
-    NotFoundError, InvalidFieldError or UnreadableCredentialsError.
+    NotFoundError, InvalidFieldError or UnreadableCredentialsError, and RelayError if `replacing` is given and is not
+    the current secret.
     """
     longest_s = scope.policy.rotation_overlap_s
     async with scope.transaction() as transaction:
@@ -47,6 +48,8 @@ async def rotate(
         check_text(secret=secret)
         newest = sealing.new_secret() if secret is None else SigningSecret(checked_secret(secret))
         before = scope.credentials(row)
+        if replacing not in {None, before.secrets[0].text}:
+            raise RelayError("the secret has just been rotated; nothing was changed")
         if newest == before.secrets[0]:
             return _current(name, before.secrets, row.now_epoch_s)
         overlap_s = longest_s if overlap_s is None else overlap_s

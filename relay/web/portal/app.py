@@ -19,6 +19,7 @@ from relay.web.portal.browser import PublicSite
 from relay.web.portal.endpoints import EndpointPages
 from relay.web.portal.events import EventPages
 from relay.web.portal.guard import Guard, Page
+from relay.web.portal.settings import SettingsPages
 from relay.web.portal.templating import Templating
 from relay.web.ui.environment import static_files
 
@@ -31,6 +32,7 @@ class Portal:
         templating = Templating(policy, keys)
         self.sessions = PortalSessions(database, policy, keys)
         self.pages: list[Page] = [
+            *SettingsPages(database, endpoints, keys, templating).pages(),
             *EndpointPages(database, endpoints, keys, templating).pages(),
             *EventPages(database, endpoints, keys, templating).pages(),
         ]

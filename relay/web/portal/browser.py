@@ -1,5 +1,6 @@
 """What the portal tells a browser and believes of it: security headers, cookies, and the origin of forms."""
 
+import re
 from urllib.parse import parse_qsl
 
 from starlette.datastructures import MutableHeaders, QueryParams
@@ -8,10 +9,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from relay.model.portal import PortalPolicy
+from relay.model.portal import Look, PortalPolicy
 from relay.web.admin.guard import body
 
 _MOST_FIELDS = 200
+_SESSION = re.compile("/s/([^/]+)")
 
 
 class PublicSite:
@@ -50,6 +52,12 @@ class PublicSite:
         if f"{path}/".startswith(f"{self._base}/"):
             path = path.removeprefix(self._base) or "/"
         await self._app({**scope, "path": path}, receive, sent)
+
+
+def look(request: Request) -> Look:
+    """Returns the look in a session's path, or in the query of a link. So a page has it even without a session."""
+    session = _SESSION.match(request.scope["path"])
+    return Look.read(session[1] if session else request.query_params.get("look", ""))
 
 
 def set_cookie(response: Response, policy: PortalPolicy, name: str, value: str, *, path: str, age_s: float) -> None:

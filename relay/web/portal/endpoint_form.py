@@ -4,10 +4,12 @@ import secrets
 from dataclasses import dataclass, field, replace
 from typing import Self
 
-from relay.config.endpoint_input import checked_filter
+from relay.config.endpoint_input import checked_filter, checked_url
 from relay.errors import InvalidFieldError
+from relay.model.endpoint import EndpointPolicy
 from relay.operator.endpoints.changes import NO_FILTER, Fields
 from relay.operator.endpoints.viewing import Endpoint
+from relay.rules.endpoint_destination import origin_of
 from relay.web.portal.visit import Visit
 
 
@@ -57,6 +59,20 @@ class EndpointForm:
             return self.fields()
         checked_filter(self.filter)
         return replace(self.fields(), filter=None)
+
+    def check_keeps_headers(self, endpoint: Endpoint, policy: EndpointPolicy) -> None:
+        """Raises InvalidFieldError if saving would remove headers unasked, whose values nobody can look up."""
+        left_alone = endpoint.header_names and self._headers() is None
+        if left_alone and origin_of(checked_url(self.url, policy)) != endpoint.origin:
+            raise InvalidFieldError(
+                "headers",
+                "the URL has another scheme, host or port, which does not get the present headers; "
+                "enter them again, or choose to remove them",
+            )
+
+    def renewed(self) -> Self:
+        """Returns the same input as a form that has added nothing yet."""
+        return replace(self, key=secrets.token_hex(16))
 
     def _headers(self) -> dict[str, str] | None:
         lines = [line.partition(":") for line in self.headers.splitlines() if line.strip()]

@@ -24,7 +24,7 @@ def routes(policy: PortalPolicy, sessions: PortalSessions, guard: Guard, templat
     async def show(request: Request) -> Response:
         # A scanner or a preview that runs scripts opens the link directly. The application leads to it from a page.
         from_page = request.headers.get("sec-fetch-site", "none") != "none"
-        page = templating.page(None, "open.html", at_once=from_page)
+        page = templating.page(None, "open.html", at_once=from_page, look=browser.look(request))
         browser.set_cookie(page, policy, _PROBE, "1", path=f"{policy.base}/open", age_s=REMEMBERED_S)
         return page
 
@@ -36,7 +36,7 @@ def routes(policy: PortalPolicy, sessions: PortalSessions, guard: Guard, templat
         if not guard.admits(token):
             return JSONResponse({"outcome": "used"})
         opening = await sessions.open(token)
-        path = f"{policy.base}/s/{opening.name}/"
+        path = f"{policy.base}/s/{browser.look(request).segment(opening.name)}/"
         if opening.token is None:
             return JSONResponse({"outcome": "used", "home": path, "return_url": opening.return_url})
         answer = JSONResponse({"outcome": "opened", "home": path})

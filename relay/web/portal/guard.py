@@ -31,6 +31,7 @@ from relay.web.portal.templating import Templating
 from relay.web.portal.visit import FORM_TOKEN, Visit
 
 COOKIE = "portal_session"
+_TYPED = {"url": "URL", "description": "Description", "filter": "Filter"}
 
 Handler = Callable[[Request], Awaitable[Response]]
 
@@ -75,14 +76,16 @@ class Guard:
         async def answer(request: Request) -> Response:
             token = request.cookies.get(COOKIE, "")
             session = await self._sessions.find(token) if self.admits(token) else None
-            if session is None or session.name != request.path_params["session"]:
+            look = browser.look(request)
+            if session is None or look.segment(session.name) != request.path_params["session"]:
                 return self.ended(request)
             if session.expired:
-                return self.ended(request, session.return_url)
+                return self.ended(request, session.return_url, await self._typed(request, token))
             self._tenants.take(session.tenant, time.monotonic())
             form_token = form_token_of(token)
             fields = QueryParams([(k, v.replace("\0", "").strip()) for k, v in request.query_params.multi_items()])
-            visit = request.state.visit = Visit(session, request.path_params, fields, form_token, self._policy.base)
+            visit = Visit(session, request.path_params, fields, form_token, self._policy.base, look)
+            request.state.visit = visit
             if session.read_only and (page.for_writers or page.method == "POST"):
                 raise HTTPException(403, "You can look, but not change anything or see a secret.")
             if page.method == "POST":
@@ -94,13 +97,23 @@ class Guard:
 
         return Route("/s/{session}" + page.path, self.explained(answer), methods=[page.method])
 
-    def ended(self, request: Request, return_url: str | None = None) -> Response:
-        """Leads a browser without a session back to the application."""
+    async def _typed(self, request: Request, token: str) -> dict[str, str]:
+        """Returns by label what was typed into a form of an expired session. Headers are never shown again."""
+        fields = await browser.form(request, self._policy) if request.method == "POST" else QueryParams()
+        if not hmac.compare_digest(fields.get(FORM_TOKEN, "").encode(), form_token_of(token).encode()):
+            return {}
+        return {label: fields[name] for name, label in _TYPED.items() if fields.get(name)}
+
+    def ended(self, request: Request, return_url: str | None = None, typed: dict[str, str] | None = None) -> Response:
+        """Leads a browser without a session back to the application. It shows `typed`, so that nothing is lost."""
         return_url = return_url or self._policy.return_url
         # A redirect would load the application into its own frame, and `form-action` forbids it after a form.
         if return_url and request.method == "GET" and request.headers.get("sec-fetch-dest") == "document":
             return RedirectResponse(return_url, 303)
-        return self._templating.page(None, "ended.html", 403, return_url=return_url)
+        look, unsaved = browser.look(request), request.method == "POST"
+        return self._templating.page(
+            None, "ended.html", 403, return_url=return_url, look=look, unsaved=unsaved, typed=typed
+        )
 
     def explained(self, handler: Handler) -> Handler:
         """Wraps a handler, so that a customer sees neither a traceback nor the text of an operator's error."""
@@ -128,6 +141,7 @@ class Guard:
 
     def refuse(self, request: Request, refusal: HTTPException) -> Response:
         """Returns the page for an HTTPException."""
-        answer = self._templating.error(getattr(request.state, "visit", None), refusal.status_code, refusal.detail)
+        visit = getattr(request.state, "visit", None)
+        answer = self._templating.error(visit, refusal.status_code, refusal.detail, browser.look(request))
         answer.headers.update(refusal.headers or {})
         return answer

@@ -17,6 +17,8 @@ from relay.rules.times import parse_time
 from relay.web.portal.templating import Templating
 from relay.web.portal.visit import Visit
 
+BUSY = "The endpoint could not be changed just now. Open it again to see its state."
+
 
 @dataclass(frozen=True)
 class Pages:

@@ -5,7 +5,7 @@ from typing import Any
 from starlette.responses import HTMLResponse
 
 from relay.config.portal_keys import PortalKeys
-from relay.model.portal import PortalPolicy
+from relay.model.portal import Look, PortalPolicy
 from relay.operator.endpoints.history import EndpointJob
 from relay.operator.endpoints.viewing import COUNT_CAP
 from relay.operator.endpoints.waiting import BEHIND_CAP
@@ -44,12 +44,14 @@ class Templating:
     def page(self, visit: Visit | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
         """Returns a page. Only a session that `may_change` sees buttons that change something."""
         may_change = visit is not None and not visit.session.read_only
+        values.setdefault("look", visit.look if visit else Look())
         return HTMLResponse(
             self._templates.get_template(template).render(visit=visit, may_change=may_change, **values), status
         )
 
-    def error(self, visit: Visit | None, status: int, sentence: str) -> HTMLResponse:
+    def error(self, visit: Visit | None, status: int, sentence: str, look: Look) -> HTMLResponse:
         """Returns an error page."""
         if status == 404:
             sentence = "There is no such page. An endpoint may have been deleted, or an event may be too old."
-        return self.page(visit, "error.html", status, title=_TITLES.get(status, "Invalid request"), sentence=sentence)
+        title = _TITLES.get(status, "Invalid request")
+        return self.page(visit, "error.html", status, title=title, sentence=sentence, look=look)

@@ -1,5 +1,6 @@
 """One request of a customer, after the guard has checked it."""
 
+import hmac
 from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import urlencode
@@ -8,6 +9,7 @@ from starlette.datastructures import QueryParams
 from starlette.responses import RedirectResponse, Response
 
 from relay.database.connection.unstorable import Given
+from relay.model.portal import Look
 from relay.operator.portal import Session
 
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
@@ -21,6 +23,7 @@ class Visit(NamedTuple):
     fields: QueryParams
     form_token: str
     base: str
+    look: Look
 
     @property
     def tenant(self) -> str:
@@ -35,10 +38,14 @@ class Visit(NamedTuple):
         """Returns all text of the request, by name."""
         return [*self.fields.multi_items(), *self.named.items()]
 
+    def fingerprint(self, text: str) -> str:
+        """Returns what a form can carry in the place of a text, to tell whether that has changed since."""
+        return hmac.digest(self.form_token.encode(), text.encode(), "sha256").hex()
+
     def url(self, path: str, **query: object) -> str:
         """Returns the link to a page of this session, without the parameters that are empty."""
         given = urlencode({name: value for name, value in query.items() if value not in ("", None)})
-        return f"{self.base}/s/{self.session.name}{path}?{given}".removesuffix("?")
+        return f"{self.base}/s/{self.look.segment(self.session.name)}{path}?{given}".removesuffix("?")
 
     def redirect(self, path: str, **query: object) -> Response:
         """Returns a redirect to a page of this session."""

@@ -10,6 +10,7 @@ from relay.operator.endpoints.scope import Scope
 from tests.integration.portal.site import Customer, Site, site
 from tests.integration.tenants.conftest import database, globex  # noqa: F401 - fixtures
 from tests.integration.tenants.policy import POLICY
+from tests.support.names import names  # noqa: F401 - a fixture
 
 
 @pytest.fixture(scope="module")

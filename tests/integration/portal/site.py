@@ -56,6 +56,11 @@ class Customer:
         data = {FORM_TOKEN: self.form_token, **(fields or {})}
         return await self.client.post(self.home + path, data=data, headers=sent)
 
+    async def submit(self, path: str, fields: dict[str, Any] | None = None) -> httpx.Response:
+        """Sends a form, and returns the page on which a browser ends."""
+        answer = await self.post(path, fields)
+        return await self.get(answer.headers["location"]) if answer.is_redirect else answer
+
     async def read(self, path: str) -> str:
         """Returns the text of a page, which must exist."""
         answer = await self.get(path)

@@ -79,7 +79,7 @@ async def test_tests_beyond_the_allowance_are_refused_with_the_time_to_wait(acme
     name = await added(acme, receiver.url())
     async with site(with_policy(acme, tests_per_hour=1)) as portal:
         customer = await portal.enter()
-        answers = [await customer.post(f"/endpoints/{name}/test") for _ in range(2)]
+        answers = [await customer.submit(f"/endpoints/{name}/test") for _ in range(2)]
     assert ([each.status_code for each in answers], len(receiver.arrivals)) == ([200, 429], 1)
     assert "Try again in" in text(answers[1])
 
@@ -100,9 +100,9 @@ async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver)
     paths = [page.path for page in portal.portal.pages if page.method == "GET"]
     paths = [each.replace("/events/{event}", event(job_id)).format(endpoint=name) for each in paths]
     pages = [await customer.get(f"{path}?entity={MARKUP}&done={MARKUP}") for path in paths]
-    pages.append(await customer.post(f"/endpoints/{name}/test"))
+    pages.append(await customer.submit(f"/endpoints/{name}/test"))
     assert {(page.status_code, "<img" in page.text) for page in pages} == {(200, False)}
-    assert text(pages[-1]).endswith(MARKUP)
+    assert f"{MARKUP} Request" in text(pages[-1])
     assert f'Payload "{MARKUP}"' in await customer.read(event(job_id))
 
 
@@ -220,3 +220,8 @@ def test_a_payload_is_indented_without_changing_a_value():
     lines = ["{", '  "a": [', "    1.10,", "    12345678901234567890.5e1,", "    { }", "  ],", '  "b": "{,\\" :]",']
     assert indented(written).split("\n") == [*lines, '  "a": null', "}"]
     assert indented("not {json}") == "not {json}"
+
+
+async def test_the_secret_page_leads_to_the_libraries(acme, customer):
+    page = await customer.get(f"/endpoints/{await added(acme)}/secret")
+    assert 'href="https://github.com/standard-webhooks/standard-webhooks/tree/main/libraries"' in page.text

@@ -5,9 +5,10 @@ import contextlib
 import os
 import shutil
 from collections.abc import AsyncIterator, Callable
+from typing import Any
 
 import pytest
-from playwright.async_api import Browser, Page, async_playwright
+from playwright.async_api import Browser, BrowserType, Page, async_playwright
 
 from tests.conftest import Connection
 from tests.integration.web.seed import Seeded, record_traffic, seed
@@ -27,14 +28,19 @@ FLAGS = [
 Open = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
 
 
+@contextlib.asynccontextmanager
+async def launched(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
+    """Runs the machine's Chromium, with these further options of Playwright."""
+    path = os.environ.get("CHROMIUM") or shutil.which("chromium") or "/usr/bin/chromium"
+    async with await kind.launch(executable_path=path, args=FLAGS, **options) as browser:
+        yield browser
+
+
 @pytest.fixture(scope="session")
 async def chromium() -> AsyncIterator[Browser]:
     """One browser for all tests; each test opens its own windows."""
-    path = os.environ.get("CHROMIUM") or shutil.which("chromium") or "/usr/bin/chromium"
-    async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=path, args=FLAGS)
+    async with async_playwright() as playwright, launched(playwright.chromium) as browser:
         yield browser
-        await browser.close()
 
 
 @pytest.fixture(scope="session")

@@ -9,7 +9,7 @@ function show(id) {
 async function use() {
   show("waiting");
   const body = new URLSearchParams({ token: location.hash.slice(1) });
-  const answer = await (await fetch(location.pathname, { method: "POST", body })).json();
+  const answer = await (await fetch(location.pathname + location.search, { method: "POST", body })).json();
   // The same browser may load a used link again, as when the application renders its iframe twice.
   if (answer.outcome === "opened" || (answer.home && (await fetch(answer.home)).ok)) {
     location.replace(answer.home);

@@ -1,4 +1,5 @@
 // Conveniences. Every page works without them.
+import "./times.js";
 
 // The application is already around a frame.
 if (window.top !== window) document.querySelector(".back")?.remove();
@@ -16,3 +17,20 @@ for (const button of document.querySelectorAll("button[data-copy]")) {
     }
   });
 }
+
+// A double click would send a form twice, and show only what the second request did.
+addEventListener("click", (event) => {
+  if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
+});
+
+// An outcome is reported once. After this, Reload and Back ask for the plain page, and send no form again.
+if (document.querySelector("[role=status]") || new URLSearchParams(location.search).has("done")) {
+  const plain = new URL(location);
+  for (const name of ["done", "warnings"]) plain.searchParams.delete(name);
+  history.replaceState(null, "", plain);
+}
+
+// The back/forward cache would show a secret that has been rotated since.
+addEventListener("pageshow", (event) => {
+  if (event.persisted && document.getElementById("secret")) location.reload();
+});

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from playwright.async_api import Browser, Page, expect
@@ -44,11 +45,12 @@ expect.set_options(timeout=30_000)
 
 
 @contextlib.asynccontextmanager
-async def tab(chromium: Browser) -> AsyncIterator[Page]:
+async def tab(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
     """Opens a window. A script's error, or anything that the Content-Security-Policy blocks, fails the test."""
     async with await chromium.new_context(
         viewport={"width": 1280, "height": 800},
         reduced_motion="reduce",
+        **options,
     ) as context:
         page, faults = await context.new_page(), []
         page.on("console", lambda said: faults.append(said.text) if said.type == "error" else None)

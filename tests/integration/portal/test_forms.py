@@ -1,0 +1,155 @@
+"""Forms that are sent twice, from an old page or without a session, and the warnings after saving."""
+
+import html
+import random
+import re
+import string
+
+import pytest
+from aiohttp import web
+
+from relay.operator.endpoints import rotation, viewing
+from tests.integration.portal.site import event, text
+from tests.integration.tenants.conftest import BLOCKING, URL, added, job
+
+pytestmark = pytest.mark.usefixtures("names")
+
+FORM = {"url": URL, "topics": "*", "key": "k"}
+ELSEWHERE = "https://127.0.0.1:9/hooks"
+
+
+def hidden(page):
+    return dict(re.findall(r'type="hidden" name="(\w+)" value="(\w+)"', page.text))
+
+
+async def urls(scope):
+    return [each.url for each in await viewing.list_endpoints(scope, with_url=True)]
+
+
+async def test_a_used_form_with_other_fields_saves_nothing_and_can_then_add_another_endpoint(acme, customer):
+    await customer.post("/endpoints/new", FORM)
+    asked = await customer.post("/endpoints/new", FORM | {"url": ELSEWHERE})
+    assert (asked.status_code, await urls(acme)) == (409, [URL])
+    assert f"Nothing was saved, because this form has already added {URL}" in text(asked)
+    assert f'value="{ELSEWHERE}"' in asked.text
+    await customer.post("/endpoints/new", FORM | {"url": ELSEWHERE} | hidden(asked))
+    assert await urls(acme) == [URL, ELSEWHERE]
+
+
+async def test_another_origin_is_saved_only_with_a_decision_on_the_headers(acme, customer):
+    for decision, names in (({"headers": "X-New: 1"}, ["X-New"]), ({"remove_headers": "on"}, [])):
+        name = await added(acme, headers={"X-Key": "k3y"})
+        refused = await customer.post(f"/endpoints/{name}/settings", FORM | {"url": ELSEWHERE})
+        assert 'aria-describedby="headers-hint" aria-invalid="true"' in refused.text
+        kept = await viewing.show(acme, name, with_url=True)
+        assert (kept.url, kept.header_names) == (URL, ["X-Key"])
+        await customer.post(f"/endpoints/{name}/settings", FORM | {"url": ELSEWHERE} | decision)
+        saved = await viewing.show(acme, name, with_url=True)
+        assert (saved.url, saved.header_names) == (ELSEWHERE, names)
+
+
+async def test_a_form_rotates_only_the_secret_that_its_page_has_shown(acme, customer):
+    name = await added(acme)
+    path = f"/endpoints/{name}/secret"
+    form = hidden(await customer.get(path))
+    first, second = [await customer.submit(path, form) for _ in range(2)]
+    current = await rotation.show_secret(acme, name)
+    assert len(current.previous_until) == 1
+    assert "The secret was rotated" in text(first)
+    assert "Nothing was changed" in text(second)
+    assert current.secret in text(second)
+
+
+async def test_the_result_of_a_test_can_be_loaded_again_but_only_in_its_session(acme, portal, customer, receiver):
+    name = await added(acme, receiver.url(), headers={"X-Key": "k3y"})
+    path = (await customer.post(f"/endpoints/{name}/test")).headers["location"].removeprefix(customer.home)
+    for _ in range(2):
+        page = await customer.read(path)
+        assert "Your endpoint accepted the test event" in page
+        assert f"webhook-id: {receiver.arrivals[0].key}" in page
+        assert ("X-Key: [withheld]" in page, "k3y" in page) == (True, False)
+    assert len(receiver.arrivals) == 1
+    assert "accepted" not in await (await portal.enter()).read(path)
+    assert "accepted" not in await customer.read(path.replace(name, await added(acme)))
+    assert (await customer.get(f"/events/{path.partition('=')[2]}")).status_code == 404
+
+
+async def test_the_url_of_a_result_is_short_whatever_the_response_and_the_headers(acme, customer, receiver):
+    noise = "".join(random.Random(1).choices(string.ascii_letters, k=8_000))
+
+    async def answer(_):
+        return web.Response(status=500, text=noise)
+
+    receiver.answer = answer
+    many = {noise[start : start + 400]: "1" for start in range(0, 8_000, 400)}
+    for headers, shown in (({}, noise[:1_000]), (many, "HTTP 500")):
+        name = await added(acme, receiver.url(), headers=headers)
+        location = (await customer.post(f"/endpoints/{name}/test")).headers["location"]
+        assert len(location.partition("?")[2]) < 2_048
+        page = await customer.read(location)
+        assert shown in page
+        assert "… Request Host:" in page
+
+
+async def test_every_form_of_an_ended_session_says_that_nothing_was_saved(acme, portal, customer, connection):
+    name, job_id = await added(acme), await job(connection, "acme", BLOCKING, entity_key="order-1")
+    paths = [
+        page.path.replace("/events/{event}", event(job_id)) for page in portal.portal.pages if page.method == "POST"
+    ]
+    for ending in ("UPDATE outbox.portal_session SET expires_at = now()", "DELETE FROM outbox.portal_session"):
+        await connection.execute(ending)
+        for path in paths:
+            assert "Nothing was saved" in text(await customer.post(path.format(endpoint=name))), path
+        assert "Nothing was saved" not in text(await customer.get("/"))
+
+
+async def test_an_expired_session_shows_the_input_of_its_own_form_as_text_without_the_headers(customer, connection):
+    await connection.execute("UPDATE outbox.portal_session SET expires_at = now()")
+    form = FORM | {"description": "<img src=x>", "headers": "X-Key: k3y"}
+    page = await customer.post("/endpoints/new", form)
+    assert (URL in text(page), "<img src=x>" in text(page)) == (True, True)
+    assert ("<img src=x" in page.text, "k3y" in page.text) == (False, False)
+    assert URL not in text(await customer.post("/endpoints/new", form | {"form_token": "other"}))
+
+
+async def test_a_url_that_is_taken_or_will_be_refused_is_saved_with_a_warning(acme, customer, names):
+    names["intranet.test"] = ["10.1.2.3"]
+    assert 'role="alert"' not in (await customer.submit("/endpoints/new", FORM)).text
+    twin = await customer.submit("/endpoints/new", FORM | {"key": "other"})
+    assert "Another of your endpoints has the same URL" in text(twin)
+    name = await added(acme)
+    refused = await customer.submit(f"/endpoints/{name}/settings", FORM | {"url": "https://intranet.test/"})
+    assert "The settings were saved. The URL's host has no address to which we may send webhooks" in text(refused)
+    assert "10.1.2.3" not in refused.text
+
+
+async def test_every_example_on_the_form_is_accepted_as_shown(customer):
+    page = (await customer.get("/endpoints/new")).text
+    examples = re.findall(r'name="(\w+)"[^>]* placeholder="([^"]+)"', page)
+    examples += [("filter", each) for each in re.findall(r"<code>([{\[].*?)</code>", page)]
+    assert {name for name, _ in examples} == {"url", "headers", "filter"}
+    for name, example in examples:
+        answer = await customer.post("/endpoints/new", FORM | {"key": "", name: html.unescape(example)})
+        assert answer.status_code == 303, example
+
+
+async def test_every_example_in_an_error_is_accepted_as_shown(customer):
+    # The field, an invalid value, where the error has its examples, and the value that has an example in its place.
+    for name, invalid, pattern, around in (
+        ("filter", "[]", r"such as (\{.*\})", "%s"),
+        ("filter", '{"eq": 1}', r"such as (\{.*\})", "%s"),
+        ("filter", '{"all": []}', r"such as (\[.*\])", '{"all": %s}'),
+        ("filter", '{"path": "$.a", "in": 1}', r"such as (\[.*\])", '{"path": "$.a", "in": %s}'),
+        ("filter", '{"path": "a", "eq": 1}', r"\$[^ ,;]+", '{"path": "%s", "eq": 1}'),
+        ("headers", "no colon", r" as (.*)", "%s"),
+        ("url", "ftp://a.example", r"https://\S+", "%s"),
+        ("url", "https:///hooks", r"https://\S+", "%s"),
+    ):
+        page = await customer.post("/endpoints/new", FORM | {name: invalid})
+        examples = re.findall(pattern, html.unescape(re.search(r'class="fault">(.*?)</span>', page.text)[1]))
+        assert examples, invalid
+        for example in examples:
+            answer = await customer.post("/endpoints/new", FORM | {"key": "", name: around % example})
+            assert answer.status_code == 303, example
+    time = re.search(r"such as ([\d :-]+)", text(await customer.get("/events?since=soon")))[1]
+    assert (await customer.get(f"/events?since={time}")).status_code == 200

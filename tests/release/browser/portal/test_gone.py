@@ -1,0 +1,42 @@
+"""`make browser`: a customer whose endpoint has answered 410 enables it, and misses nothing."""
+
+from playwright.async_api import expect
+
+from relay.operator.portal import PortalSessions
+from tests.integration.portal.site import KEYS, policy
+from tests.integration.tenants.conftest import added, rows
+from tests.release.browser.portal.conftest import enter, tab
+from tests.release.browser.portal.test_help_yourself import follow, insert, press, settled
+from tests.support.endpoints import enable
+from tests.support.ports import free_port
+from tests.support.receiver import accept, status
+
+
+async def test_the_next_order_is_kept_until_the_customer_enables_the_endpoint(
+    chromium, installation, acme, receiver, connection
+):
+    port = free_port()
+    url = f"http://127.0.0.1:{port}"
+    await enable(installation, {"collect_disabled_s": 3_600}, portal={"url": url, "port": port})
+    await installation.start()
+    await added(acme, receiver.url(), description="ERP")
+    receiver.answer = status(410)
+    await insert(connection, "first")
+    while await rows(connection, "SELECT state FROM outbox.endpoint") != [("disabled",)]:
+        await connection.execute("SELECT pg_sleep(0.02)")
+    await insert(connection, "next")
+
+    async with tab(chromium) as page:
+        await enter(page, (await PortalSessions(acme.database, policy(url=url), KEYS).link("acme")).url)
+        await follow(page, "ERP")
+        await expect(page.locator("#why")).to_contain_text("because it has answered 410")
+        await expect(page.locator("#why")).to_contain_text("enable it by then, and you miss none")
+        await expect(page.get_by_text("2 events", exact=True)).to_be_visible()
+
+        receiver.answer = accept
+        await press(page, "Enable")
+        await settled(connection, first="done", next="done")
+        await page.reload()
+        await expect(page.locator("#why")).to_contain_text("Nothing is waiting")
+        await expect(page.get_by_text("were not kept")).to_have_count(0)
+    assert [(each.key, each.status) for each in receiver.arrivals] == [("first", 410), ("first", 204), ("next", 204)]

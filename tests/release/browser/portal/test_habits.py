@@ -1,0 +1,116 @@
+"""`make browser`: forms under Back, Reload and a double click, with the back/forward cache on."""
+
+import contextlib
+
+import pytest
+from playwright.async_api import expect
+
+from relay.operator.endpoints import rotation, viewing
+from tests.integration.portal.site import site
+from tests.integration.tenants.conftest import DEAD, URL, added, job, rows
+from tests.release.browser.conftest import launched
+from tests.release.browser.portal.conftest import enter, tab
+from tests.support.ports import free_port
+
+TYPO, CORRECT = "http://127.0.0.1:9/hooks/typo", "http://127.0.0.1:9/hooks/orders"
+NOTE_RESTORING = "addEventListener('pageshow', (event) => event.persisted && (sessionStorage.restored = 'yes'))"
+
+
+@pytest.fixture(scope="module")
+async def caching(chromium):
+    """Chromium as people run it. Playwright turns the back/forward cache off."""
+    async with launched(chromium.browser_type, ignore_default_args=["--disable-back-forward-cache"]) as browser:
+        yield browser
+
+
+@contextlib.asynccontextmanager
+async def opened(browser, scope, path):
+    port = free_port()
+    async with site(scope, port=port, url=f"http://127.0.0.1:{port}") as portal, tab(browser) as page:
+        await page.add_init_script(NOTE_RESTORING)
+        home = await enter(page, (await portal.portal.sessions.link("acme")).url)
+        await page.goto(home + path)
+        yield page
+
+
+async def press(page, name, outcome, role="status"):
+    await page.get_by_role("button", name=name, exact=True).click()
+    await expect(page.get_by_role(role)).to_contain_text(outcome)
+    await page.wait_for_load_state()
+
+
+async def urls(scope):
+    return [each.url for each in await viewing.list_endpoints(scope, with_url=True)]
+
+
+@pytest.mark.parametrize(
+    ("choice", "outcome", "saved"),
+    [("Correct that endpoint", "were saved", [CORRECT]), ("Add another endpoint", "was added", [TYPO, CORRECT])],
+)
+async def test_back_and_a_corrected_url_asks_what_is_meant(caching, acme, choice, outcome, saved):
+    async with opened(caching, acme, "/endpoints/new") as page:
+        await page.get_by_label("URL").fill(TYPO)
+        await press(page, "Add endpoint", "was added")
+        await page.go_back(wait_until="commit")
+        await page.get_by_label("URL").fill(CORRECT)
+        assert await page.evaluate("sessionStorage.restored") == "yes"
+        await press(page, "Add endpoint", f"Nothing was saved, because this form has already added {TYPO}", "alert")
+        assert await urls(acme) == [TYPO]
+        await press(page, choice, outcome)
+    assert await urls(acme) == saved
+
+
+async def test_back_after_a_rotation_shows_the_current_secret(caching, acme):
+    name = await added(acme)
+    async with opened(caching, acme, f"/endpoints/{name}/secret") as page:
+        await page.get_by_text("Rotate…").click()
+        await press(page, "Rotate secret", "was rotated")
+        await page.goto(page.url.replace("/secret", "/test"))
+        current = await rotation.rotate(acme, name)
+        await page.go_back(wait_until="commit")
+        await expect(page.locator("#secret")).to_have_text(current.secret)
+        assert await page.evaluate("sessionStorage.restored") == "yes"
+
+
+async def test_a_double_click_and_a_reload_send_one_test(caching, acme, receiver):
+    async with opened(caching, acme, f"/endpoints/{await added(acme, receiver.url())}/test") as page:
+        button = page.get_by_role("button", name="Send test event")
+        second_click = (
+            "each => each.dispatchEvent(new MouseEvent('click', {detail: 2, bubbles: true, cancelable: true}))"
+        )
+        assert await button.evaluate(second_click) is False
+        await press(page, "Send test event", "accepted the test event")
+        await page.reload()
+        await expect(page.get_by_role("group", name="Headers of the request")).to_contain_text(receiver.arrivals[0].key)
+    assert len(receiver.arrivals) == 1
+
+
+async def test_a_reload_resends_nothing(caching, acme, connection):
+    name = await added(acme)
+    await job(connection, "acme", DEAD)
+    async with opened(caching, acme, f"/endpoints/{name}/resend") as page:
+        await press(page, "Resend failed events", "1 event will be sent again")
+        later = await job(connection, "acme", DEAD)
+        await page.reload()
+    assert await rows(connection, "SELECT id FROM outbox.job WHERE status = 'dead'") == [(later,)]
+
+
+async def test_an_expired_session_says_that_nothing_was_saved_and_shows_the_input(caching, acme, connection):
+    async with opened(caching, acme, "/endpoints/new") as page:
+        await page.get_by_label("URL").fill(CORRECT)
+        await connection.execute("UPDATE outbox.portal_session SET expires_at = now()")
+        await press(page, "Add endpoint", "Nothing was saved", "alert")
+        await expect(page.get_by_text(CORRECT)).to_be_visible()
+    assert await urls(acme) == []
+
+
+async def test_a_change_to_https_asks_for_the_headers(caching, acme):
+    name, secure = await added(acme, headers={"X-Key": "k3y"}), URL.replace("http:", "https:")
+    async with opened(caching, acme, f"/endpoints/{name}/settings") as page:
+        await page.get_by_label("URL").fill(secure)
+        await press(page, "Save", "Nothing was saved", "alert")
+        await expect(page.get_by_label("Headers", exact=True)).to_be_focused()
+        await page.keyboard.type("X-Key: k3y")
+        await press(page, "Save", "were saved")
+    saved = await viewing.show(acme, name, with_url=True)
+    assert (saved.url, saved.header_names) == (secure, ["X-Key"])
