@@ -10,8 +10,9 @@ from relay.cli import output
 from relay.cli.runner import load_settings, open_database, remark, report_on_error, require_confirmation, stop_on_signal
 from relay.config import Settings
 from relay.database.connection.pool import Database
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.operator.bulk import Bulk
-from relay.operator.dead_letters import DeadLetters
+from relay.operator.dead_letters import DeadLetters, leaves_out_endpoints
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection, resolve_range
 from relay.rules.redrive import Report
@@ -21,7 +22,7 @@ from relay.rules.times import TimeRange
 
 def has_filter(options: dict[str, Any]) -> bool:
     """Whether any filter was given."""
-    names = ("destination", "topic", "entity_key", "since", "until", "error", "discard_reason")
+    names = ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "discard_reason")
     return any(options.get(name) is not None for name in names)
 
 
@@ -35,8 +36,17 @@ async def announce_range(database: Database, selection: Selection, event: str) -
 
 async def check_destination(database: Database, jobs: Bulk, selection: Selection, settings: Settings) -> None:
     """Raises RelayError for a selected destination that is not configured or registered, and has no such jobs."""
-    if selection.destination is not None and not await jobs.exists(selection.destination):
-        await Destinations(database).refuse_unknown_filter(selection.destination, settings.destinations)
+    if (name := selection.destination) is not None and name != ALL_ENDPOINTS and not await jobs.exists(name):
+        await Destinations(database).refuse_unknown_filter(name, settings.destinations)
+
+
+def remark_on_endpoints(selection: Selection, settings: Settings) -> None:
+    """Says so if a selection of dead letters leaves out those of endpoints."""
+    if settings.endpoints.is_present and leaves_out_endpoints(selection):
+        remark(
+            "the dead jobs of endpoints are left out unless --tenant or --destination names theirs; "
+            f"`relay dead list --destination '{ALL_ENDPOINTS}'` lists them"
+        )
 
 
 async def change_selected(
@@ -80,6 +90,8 @@ async def change_jobs(
         text = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text
         jobs = kind(database, actor=by, max_ages_s=settings.max_ages_s())
         await check_destination(database, jobs, selection, settings)
+        if kind is DeadLetters:
+            remark_on_endpoints(selection, settings)
         change = functools.partial(method, jobs, await jobs.pin(selection), why=why, rate_per_s=rate_per_s)
         report = None if yes and not dry_run else await change(dry_run=True)
         if report is not None and report.changed and not dry_run:

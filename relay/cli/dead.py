@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.bulk import announce_range, change_selected, check_destination
+from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -16,16 +16,17 @@ from relay.cli.options import (
     filter_options,
     ids_argument,
     json_option,
+    tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.selection import Selection
 
-_FILTER_OPTIONS = (*filter_options("Died"), error_option)
+_FILTER_OPTIONS = (tenant_option, *filter_options("Died"), error_option)
 _CHANGE_OPTIONS = (
     ids_argument,
     *_FILTER_OPTIONS,
-    click.option("--all", "everything", is_flag=True, help="Every dead letter, instead of IDs or filters."),
+    click.option("--all", "everything", is_flag=True, help="Every dead letter of configured destinations."),
     *BULK_OPTIONS,
 )
 
@@ -43,7 +44,7 @@ def dead() -> None:
 async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> None:
     """List dead letters by destination and id, with their last error. BEHIND counts the jobs that wait for each.
 
-    The dead jobs of an endpoint are listed only if --destination names it.
+    The dead jobs of endpoints are listed only with --tenant, or if --destination is one endpoint or `ep.*` for all.
 
     \b
     Example: relay dead list --destination billing --since 2h --error "503"
@@ -53,6 +54,7 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
         selection, time_range = await announce_range(database, Selection(**filters), "died")
         dead_letters = DeadLetters(database, actor=actor(), max_ages_s=settings.max_ages_s())
         await check_destination(database, dead_letters, selection, settings)
+        remark_on_endpoints(selection, settings)
         found = await dead_letters.find(selection)
     if as_json:
         for job in found:
@@ -93,6 +95,8 @@ async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> 
     IDs and --discard-reason also select jobs that a rule has discarded. No rule applies to a redriven job, so it is
     sent even if it is past its expiry.
 
+    Filters and --all leave out the dead jobs of endpoints, unless --tenant or --destination names theirs.
+
     \b
     Example: relay dead redrive --destination billing --error "503" --rate 50 --dry-run
     Example: relay dead redrive --destination billing --discard-reason filtered --since 2h --dry-run
@@ -106,6 +110,8 @@ async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> 
 @async_command
 async def discard(context: click.Context, /, **options: Any) -> int:
     """Discard dead letters, by destination and id. They are never delivered; the entities they block continue.
+
+    Filters and --all leave out the dead jobs of endpoints, unless --tenant or --destination names theirs.
 
     \b
     Example: relay dead discard 4711 4712 --why "orders were withdrawn"

@@ -17,12 +17,14 @@ from relay.cli.options import (
     ids_argument,
     json_option,
     not_blank,
+    tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database, remark
+from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import REACH, Jobs
-from relay.operator.listing import SORTS, STATUSES, list_jobs, parse_cursor
+from relay.operator.listing import SORTS, STATUS_FILTERS, list_jobs, parse_cursor
 from relay.operator.registry import Destinations
 from relay.operator.retries import Retries
 from relay.operator.selection import IndexPosition, Selection
@@ -64,8 +66,8 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
 
 
 @job.command(name="list")
-@click.option("--status", type=click.Choice(list(STATUSES)), help="Only in this status.")
-@all_of(*filter_options("Inserted"), error_option)
+@click.option("--status", type=click.Choice(STATUS_FILTERS), help="Only in this status; waiting is pending or blocked.")
+@all_of(tenant_option, *filter_options("Inserted"), error_option)
 @discard_reason_option("Only if this rule has discarded it.")
 @click.option("--idempotency-key", "key", metavar="KEY", help="Only with this idempotency key.")
 @click.option(
@@ -87,7 +89,10 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     payloads of those that match all other filters. If there may be more matches, standard error has the --cursor that
     continues the list.
 
+    --destination 'ep.*' lists the jobs of all endpoints. With --tenant, one call examines 2,500 jobs of that tenant.
+
     \b
+    Example: relay job list --tenant acme --entity acme/order-42
     Example: relay job list --destination billing --since 2h --json | jq .id
     """
     how = {name: options.pop(name) for name in ("status", "key", "payload", "sort", "after")}
@@ -100,13 +105,19 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
             page = await list_jobs(database, selection, most=limit, **how)
         except ValueError as error:
             raise click.UsageError(str(error)) from error
-        if not page.jobs and options["destination"] is not None:
+        if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
             await Destinations(database).refuse_unknown_filter(options["destination"], settings.destinations)
     if as_json:
         for each in page.jobs:
             click.echo(output.as_json(each, time_range))
     else:
         click.echo(output.jobs_text(page.jobs))
+    dead_of_endpoints = any(each.status == "dead" and is_endpoint(each.destination or "") for each in page.jobs)
+    if dead_of_endpoints and selection.tenant is None and selection.one_destination is None:
+        remark(
+            "`relay dead redrive` and `relay dead discard` leave out the dead jobs of endpoints, "
+            "unless IDs, --tenant or --destination name them"
+        )
     if how["payload"]:
         remark(f"{counted(page.payloads, 'payload')} examined")
     if page.cursor is not None:
@@ -117,7 +128,7 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
 
 
 @job.command()
-@all_of(ids_argument, *filter_options("Inserted"), error_option)
+@all_of(ids_argument, tenant_option, *filter_options("Inserted"), error_option)
 @click.option("--all", "everything", is_flag=True, help="Every job that waits for a retry, instead of IDs or filters.")
 @click.option("--reset-attempts", is_flag=True, help="Also give them a new budget of attempts.")
 @all_of(*BULK_OPTIONS)
@@ -139,7 +150,7 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
 
 @job.command()
 @click.argument("job_id", metavar="[ID]", required=False, type=JOB_ID)
-@all_of(*filter_options("Inserted"))
+@all_of(tenant_option, *filter_options("Inserted"))
 @click.option("--unrouted", is_flag=True, help="Jobs without a subscriber, instead of pending and blocked jobs.")
 @all_of(*BULK_OPTIONS)
 @json_option

@@ -15,6 +15,7 @@ from relay.cli.runner import async_command, load_settings, open_database, stop_o
 from relay.cli.status_output import destination_text, status_text
 from relay.config.resolve import resolve_destination
 from relay.errors import RelayError
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.operator.audit import audit_log
 from relay.operator.configured import DestinationView, configured
 from relay.operator.registry import Destinations, no_such_destination
@@ -69,7 +70,7 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
     """
     settings, stop = load_settings(context), asyncio.Event()
     async with open_database(settings) as database:
-        if destination is not None:
+        if destination is not None and destination != ALL_ENDPOINTS:
             await Destinations(database).refuse_unknown_filter(destination, settings.destinations)
         with stop_on_signal(stop):
             async for each in follow(database, stop, destination=destination, entity_key=entity_key):

@@ -64,6 +64,7 @@ destination_option = click.option(
     "--destination", metavar="NAME", shell_complete=complete_destination, help="Only for this destination."
 )
 topic_option = click.option("--topic", metavar="TOPIC", help="Only with this topic, or pattern such as `order.*`.")
+tenant_option = click.option("--tenant", metavar="TENANT", callback=not_blank, help="Only of this tenant.")
 error_option = click.option(
     "--error", metavar="TEXT", callback=not_blank, help="The last error's class or detail contains TEXT."
 )

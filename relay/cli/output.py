@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from relay.model.endpoint import EndpointLabel, is_endpoint
 from relay.operator.audit import Operation
 from relay.operator.check import Finding
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from relay.operator.ping import Pinged  # imports HTTP; see relay.cli.main.run
 
 _COLOURS = {"ok": "green", "warning": "yellow", "fault": "red"}
+# A tenant writes the description of its endpoint, and a long one would push every other column aside.
+_LONGEST_DESCRIPTION = 40
 
 
 def as_json(value: Any, time_range: TimeRange | None = None) -> str:
@@ -160,13 +163,34 @@ def jobs_text(jobs: Sequence[ListedJob]) -> str:
         )
         for each in jobs
     ]
-    return "\n".join(table([head, *rows])) if jobs else "no job matches"
+    return "\n".join(_jobs_table(head, rows, jobs)) if jobs else "no job matches"
+
+
+def _jobs_table(
+    head: tuple[str, ...], rows: Sequence[tuple[str, ...]], jobs: Sequence[ListedJob | JobSummary]
+) -> list[str]:
+    """Returns a table with TENANT and ENDPOINT after DESTINATION, each only if one of the jobs has it."""
+    added = {
+        "TENANT": [job.tenant for job in jobs],
+        "ENDPOINT": [_endpoint_text(job.destination, job.endpoint) for job in jobs],
+    }
+    columns = [[name, *(escaped(cell or "-") for cell in cells)] for name, cells in added.items() if any(cells)]
+    at = head.index("DESTINATION") + 1
+    return table([(*row[:at], *cells, *row[at:]) for row, *cells in zip([head, *rows], *columns, strict=True)])
+
+
+def _endpoint_text(destination: str | None, endpoint: EndpointLabel | None) -> str | None:
+    if endpoint is None:
+        return "(deleted)" if is_endpoint(destination or "") else None
+    if len(endpoint.description) > _LONGEST_DESCRIPTION:
+        return f"{endpoint.description[: _LONGEST_DESCRIPTION - 3]}..."
+    return endpoint.description or endpoint.host
 
 
 def dead_letters_text(jobs: Sequence[JobSummary], *, limit: int) -> str:
     """The table of `relay dead list`."""
     head = ("ID", "DESTINATION", "TOPIC", "ENTITY", "DEAD SINCE", "ATTEMPTS", "BEHIND", "ERROR")
-    lines = table([head, *(_dead_letter_row(each) for each in jobs)]) if jobs else []
+    lines = _jobs_table(head, [_dead_letter_row(each) for each in jobs], jobs) if jobs else []
     more = f"; there may be more: try --limit {10 * limit}" if len(jobs) == limit else ""
     return "\n".join([*lines, f"{counted(len(jobs), 'dead letter')}{more}"])
 
@@ -238,7 +262,9 @@ def _operation_row(each: Operation) -> tuple[str, ...]:
 def attempt_text(each: EndedAttempt) -> str:
     """A line of `relay tail`."""
     entity = f" {escaped(each.entity_key)}" if each.entity_key else ""
-    line = f"{instant(each.at)} {each.destination} job {each.job_id} {each.topic}{entity}"
+    known_as = ", ".join(filter(None, (each.tenant, _endpoint_text(each.destination, each.endpoint))))
+    destination = f"{each.destination} ({escaped(known_as)})" if known_as else each.destination
+    line = f"{instant(each.at)} {destination} job {each.job_id} {each.topic}{entity}"
     if each.discard_reason is not None:
         return f"{line}: {click.style(each.error, fg='yellow')}"
     line += f", attempt {each.attempt}"

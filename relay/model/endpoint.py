@@ -8,6 +8,8 @@ from relay.model.destination import Destination, Revealed, Signature
 #: The start of every endpoint's name. No configured destination can have a dot in its name.
 PREFIX = "ep."
 NAME_LENGTH = len(PREFIX) + 20
+#: As the destination of a list: every endpoint.
+ALL_ENDPOINTS = f"{PREFIX}*"
 #: The `endpoint_version` of a job that has another tenant than its endpoint, or a topic outside the catalogue.
 FORBIDDEN = 0
 
@@ -17,6 +19,19 @@ EndpointState = Literal["active", "paused", "disabled"]
 def is_endpoint(name: str) -> bool:
     """Whether the destination of this name is an endpoint."""
     return name.startswith(PREFIX)
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointLabel:
+    """What people recognise an endpoint by: its tenant's `description`, and the scheme, host and port of its URL."""
+
+    description: str
+    origin: str
+
+    @property
+    def host(self) -> str:
+        """The origin without its scheme."""
+        return self.origin.rpartition("://")[2]
 
 
 @dataclass(frozen=True, slots=True)

@@ -115,6 +115,7 @@ class Bulk:
         `allowed` returns those of some jobs that may be changed, and counts the others as refused. `act` changes one
         batch in one transaction.
         """
+        selection.refuse_all_endpoints()
         self.report, rate_per_s = report, how.get("rate_per_s")
         # Ten batches a second at a low rate, full batches at a high one.
         size = _BATCH if rate_per_s is None else max(1, min(_BATCH, round(rate_per_s / 10)))

@@ -5,7 +5,7 @@ from typing import Unpack
 
 from relay.operator.backfill_state import being_backfilled
 from relay.operator.bulk import Bulk, How, discard_jobs
-from relay.operator.selection import IndexPosition, Selection, Walk, walk_of
+from relay.operator.selection import IndexPosition, Selection, Walk, tenant_walk, walk_of
 from relay.rules.redrive import CANCELLABLE, JobSummary, Report, cancellable
 
 # The count of running jobs stops here; see count_running.sql.
@@ -18,7 +18,8 @@ class WaitingJobs(Bulk):
     async def cancel(self, selection: Selection, **how: Unpack[How]) -> Report:
         """Cancels the selected jobs and advances their lanes in the same transaction. Refuses running jobs.
 
-        Jobs with an entity key come first, by destination, entity key and id; then jobs without one.
+        Jobs with an entity key come first, by destination, entity key and id; then jobs without one. Those of a tenant
+        come by id.
         """
         report = Report("cancel", how.get("dry_run", False))
         pinned = await self.pin(selection)
@@ -40,9 +41,11 @@ class WaitingJobs(Bulk):
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         # Lanes are sorted by destination first, so an entity key narrows the scan only within one destination.
-        start = IndexPosition(0, pinned.destination or "", (pinned.destination and pinned.entity_key) or "")
+        start = IndexPosition(0, pinned.first_destination, (pinned.destination and pinned.entity_key) or "")
         if pinned.unrouted:
             return [walk_of("unrouted", pinned, start, _waits)]
+        if of_tenant := await tenant_walk(self._database, pinned, _waits, status="waiting"):
+            return [of_tenant]
         lanes = walk_of("lanes", pinned, start, _waits)
         unordered = walk_of("due", pinned, start, lambda job: _waits(job) and job.entity_key is None)
         return [lanes] if pinned.entity_key else [lanes, unordered]

@@ -8,7 +8,8 @@ from typing import Unpack
 from relay.errors import RelayError
 from relay.operator.bulk import Bulk, How, discard_jobs, make_due
 from relay.operator.jobs import JobDetails, Jobs
-from relay.operator.selection import IndexPosition, Selection, Walk, resolve_range, walk_of
+from relay.operator.labels import labelled
+from relay.operator.selection import IndexPosition, Selection, Walk, resolve_range, tenant_walk, walk_of
 from relay.rules.redrive import JobSummary, Report, accepted
 from relay.rules.times import TimeRange
 
@@ -44,7 +45,7 @@ class DeadLetters(Bulk):
         """Returns the selected dead letters, by destination and id."""
         found: list[JobSummary] = []
         async for jobs in self._pages(await self.pin(selection)):
-            found += await self._with_behind(jobs, BEHIND_CAP)
+            found += await self._listed(jobs, BEHIND_CAP)
         return found
 
     async def page(self, selection: Selection, *, after: Position | None, most: int, behind_cap: int) -> Page:
@@ -55,9 +56,9 @@ class DeadLetters(Bulk):
         """
         selection, time_range = await resolve_range(self._database, selection)
         pinned = await self.pin(selection)
-        destination, job_id = after or (pinned.destination or "", 0)
+        destination, job_id = after or (pinned.first_destination, 0)
         found, following = await self._scan(_walk(pinned, IndexPosition(job_id, destination), most=most))
-        jobs = await self._with_behind(found, behind_cap)
+        jobs = await self._listed(found, behind_cap)
         return Page(jobs, following and (str(following.after_destination), following.after_id), time_range)
 
     async def show(self, job_id: int, *, budgets: Mapping[str, int]) -> DeadLetterDetails:
@@ -93,17 +94,25 @@ class DeadLetters(Bulk):
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         if pinned.discard_reason is not None:
+            if walk := await tenant_walk(self._database, pinned, _is_ruled_out, by_end=True):
+                return [walk]
             # No index has these jobs by destination, so this reads the whole table, in the order of each lane.
             return [walk_of("oldest", pinned, IndexPosition(), _is_ruled_out, by_end=True, most=_WIDTH, width=_WIDTH)]
-        return [_walk(pinned, IndexPosition(0, pinned.destination or ""))]
+        return [_walk(pinned, IndexPosition(0, pinned.first_destination))]
 
-    async def _with_behind(self, jobs: Sequence[JobSummary], cap: int) -> list[JobSummary]:
+    async def _listed(self, jobs: Sequence[JobSummary], cap: int) -> list[JobSummary]:
+        """Returns the jobs with their `behind` and `endpoint`."""
         behind = await self._behind([job.id for job in jobs if job.holds_lane], cap)
-        return [replace(job, behind=behind.get(job.id)) for job in jobs]
+        return await labelled(self._database, [replace(job, behind=behind.get(job.id)) for job in jobs])
 
     async def _behind(self, ids: Sequence[int], cap: int) -> dict[int, int]:
         [rows] = await self._database.transact(("behind", {"ids": list(ids), "cap": cap}))
         return dict(rows)
+
+
+def leaves_out_endpoints(selection: Selection) -> bool:
+    """Whether a selection of dead letters leaves out those of endpoints, which concern their tenants."""
+    return not (selection.ids or selection.destination or selection.tenant or selection.discard_reason)
 
 
 def _is_ruled_out(job: JobSummary) -> bool:
@@ -111,4 +120,5 @@ def _is_ruled_out(job: JobSummary) -> bool:
 
 
 def _walk(pinned: Selection, start: IndexPosition, **filters: object) -> Walk:
+    pinned = replace(pinned, without_endpoints=leaves_out_endpoints(pinned))
     return walk_of("dead", pinned, start, lambda job: job.status == "dead", by_end=True, **filters)

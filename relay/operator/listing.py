@@ -4,7 +4,7 @@ import base64
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -13,9 +13,11 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.discard import DiscardReason
+from relay.model.endpoint import EndpointLabel
 from relay.operator.jobs import MOST, REACH
+from relay.operator.labels import labelled
 from relay.operator.payloads import matching_payloads
-from relay.operator.selection import IndexPosition, Selection
+from relay.operator.selection import IndexPosition, Selection, reads_by_tenant
 from relay.rules.times import EARLIEST, LATEST, TimeRange
 
 # The statuses of outbox.job, and the index that finds their jobs. Jobs in the others are found by id.
@@ -28,10 +30,14 @@ STATUSES = {
     "discarded": "newest",
     "unrouted": "unrouted",
 }
+# Lists also take this status, which means pending or blocked.
+WAITING = "waiting"
+STATUS_FILTERS = (*STATUSES, WAITING)
 SORTS = ("newest", "oldest")
-# How many jobs one page scans in each direction. A filter by error reads the last attempt of each.
+# How many jobs one page scans in each direction. A filter by error reads the last attempt of each, and the jobs of one
+# tenant can each lie on another page of the table.
 WIDTH = 10_000
-_WIDTH_WITH_ERRORS = 2_500
+_NARROW_WIDTH = 2_500
 # How many jobs are scanned to count those of one status.
 COUNTED = 500
 # How many payloads one page examines.
@@ -47,7 +53,10 @@ _END = 294_276
 
 @dataclass(frozen=True, slots=True)
 class ListedJob:
-    """A job in a list. `error` is that of its last failed attempt, `discard_reason` the rule that ended it."""
+    """A job in a list. `error` is that of its last failed attempt, `discard_reason` the rule that ended it.
+
+    `endpoint` is None unless its destination is an endpoint that still exists.
+    """
 
     id: int
     destination: str | None
@@ -62,6 +71,8 @@ class ListedJob:
     error: str | None
     discard_reason: DiscardReason | None
     superseded_by: int | None
+    tenant: str | None
+    endpoint: EndpointLabel | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,16 +120,22 @@ async def list_jobs(
 
     A list by id begins at its time range. The job of a long transaction can lie on the other side of that point, so
     the last pages scan that side.
+
+    Where the index job_tenant exists, a list of one tenant reads that instead of all jobs by id. It also replaces the
+    indexes of pending and blocked jobs, unless one destination is selected.
     """
     [[(now,)]] = await database.transact(("now", {}))
     ids, found_all = None, True
-    if key is not None:
+    by_tenant = await reads_by_tenant(database, selection)
+    if key is not None and by_tenant:
+        selection = replace(selection, idempotency_key=key)
+    elif key is not None:
         [[(ids, found_all)]] = await database.transact(("find", {"key": key, "cap": reach, "most": MOST}))
     scan = {
-        **await _scan(database, selection, now, status=status, ids=ids, sort=sort, after=after),
+        **await _scan(database, selection, now, by_tenant=by_tenant, status=status, ids=ids, sort=sort, after=after),
         "due": due,
         "most": PAYLOADS if payload else most,
-        "width": _WIDTH_WITH_ERRORS if selection.error else WIDTH,
+        "width": _NARROW_WIDTH if selection.error or by_tenant else WIDTH,
     }
     rows = await _read(database, scan)
     candidates = [row.id for row, _ in rows if row.matches]
@@ -136,6 +153,7 @@ async def list_jobs(
         jobs.sort(key=lambda job: job.id, reverse=scan["walk"] == "newest")
     complete = found_all and (len(jobs) == most or not more)
     cursor = _cursor(last) if last and more else None
+    jobs = await labelled(database, jobs)
     return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))
 
 
@@ -143,20 +161,24 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
     """Counts the selected jobs of each status among the first COUNTED that `list_jobs` would scan for it."""
     [[(now,)]] = await database.transact(("now", {}))
     limits = {"counting": True, "most": COUNTED, "width": COUNTED}
-    usual = [{**await _scan(database, selection, now, status=status), **limits} for status in STATUSES]
+    by_tenant = await reads_by_tenant(database, selection)
+    usual = [{**await _scan(database, selection, now, by_tenant=by_tenant, status=each), **limits} for each in STATUSES]
     scans = [*usual, *filter(None, map(_rest, usual))]
     results = await database.transact(*(("jobs", scan) for scan in scans))
     found: dict[object, list[Row]] = {status: [] for status in STATUSES}
     for scan, rows in zip(scans, results, strict=True):
         found[scan["status"]] += rows
+    found[WAITING] = found["pending"] + found["blocked"]
     return {
         status: JobCount(sum(row.matches for row in found[status]), any(row.more for row in found[status]))
-        for status in STATUSES
+        for status in STATUS_FILTERS
     }
 
 
 async def _read(database: Database, scan: Mapping[str, Any]) -> list[tuple[Row, IndexPosition]]:
     """Returns the rows of jobs.sql, each with the position after it. If the walk has ended, its `_rest` follows."""
+    if scan["status"] == WAITING and scan["walk"] == "lanes" and scan["entity_key"] is None:
+        return await _read_waiting(database, scan)
     [rows] = await database.transact(("jobs", scan))
     found = [(row, IndexPosition.of(row)._replace(rest_id=scan["rest_id"])) for row in rows]
     if (rest := _rest(scan)) and len(rows) <= scan["most"] and not any(row.more for row in rows):
@@ -164,6 +186,22 @@ async def _read(database: Database, scan: Mapping[str, Any]) -> list[tuple[Row, 
         ended = _LAST_ID[scan["walk"]]
         found += [(row, IndexPosition.of(row)._replace(after_id=ended, rest_id=row.id)) for row in rows]
     return found
+
+
+async def _read_waiting(database: Database, scan: Mapping[str, Any]) -> list[tuple[Row, IndexPosition]]:
+    """Like `_read`. No index has all waiting jobs, so those in lanes come first, and then the unordered ones.
+
+    A position of the second part has no entity key.
+    """
+    found, unordered = list[tuple[Row, IndexPosition]](), {**scan, "walk": "due"}
+    if scan["after_entity_key"] or not scan["after_id"]:
+        [rows] = await database.transact(("jobs", scan))
+        found = [(row, IndexPosition.of(row)) for row in rows]
+        if len(rows) > scan["most"] or any(row.more for row in rows):
+            return found
+        unordered |= IndexPosition(0, Selection(destination=scan["destination"]).first_destination)._asdict()
+    [rows] = await database.transact(("jobs", unordered))
+    return found + [(row, IndexPosition.of(row)._replace(after_entity_key=None)) for row in rows]
 
 
 def _rest(scan: Mapping[str, Any]) -> Parameters | None:
@@ -178,6 +216,7 @@ async def _scan(
     selection: Selection,
     now: datetime,
     *,
+    by_tenant: bool,
     status: str | None,
     ids: list[int] | None = None,
     sort: str | None = None,
@@ -185,11 +224,7 @@ async def _scan(
 ) -> Parameters:
     """Returns the parameters of jobs.sql, except for its limits. `ids` replace those of the selection."""
     since, until = selection.bounds(now)
-    walk = sort or STATUSES.get(status or "", "newest")
-    if not sort and status in {"pending", "blocked", "running"} and selection.destination and selection.entity_key:
-        walk = "lanes"
-    if ids is not None or selection.ids:
-        walk = "ids"
+    walk = "ids" if ids is not None or selection.ids else sort or _walk(selection, status, by_tenant=by_tenant)
     return {
         **selection.filters,
         "since": since,
@@ -200,9 +235,18 @@ async def _scan(
         "by_end": False,
         "counting": False,
         "walk": walk,
+        "by_tenant": by_tenant,
         "ids": list(selection.ids) if ids is None else ids,
         **(after or await _start(database, selection, walk, since, until))._asdict(),
     }
+
+
+def _walk(selection: Selection, status: str | None, *, by_tenant: bool) -> str:
+    """Returns the walk of jobs.sql that passes the fewest other jobs."""
+    if status in {"pending", "blocked", "running"} and selection.one_destination and selection.entity_key:
+        return "lanes"
+    walk = "lanes" if status == WAITING else STATUSES.get(status or "", "newest")
+    return "newest" if by_tenant and walk in {"due", "lanes", "unrouted"} and not selection.one_destination else walk
 
 
 async def _start(
@@ -217,8 +261,8 @@ async def _start(
         [[(job_id,)]] = await database.transact(("id_at", {"at": at}))
         after_ids = {"newest": job_id, "oldest": max(0, job_id - 1)}
         return IndexPosition(after_ids[walk], rest_id=after_ids[_OPPOSITE[walk]])
-    entity_key = selection.entity_key if walk == "lanes" and selection.destination else None
-    return IndexPosition(LARGEST_ID if walk == "newest" else 0, selection.destination or "", entity_key or "")
+    entity_key = selection.entity_key if walk == "lanes" and selection.one_destination else None
+    return IndexPosition(LARGEST_ID if walk == "newest" else 0, selection.first_destination, entity_key or "")
 
 
 def _cursor(position: IndexPosition) -> str:

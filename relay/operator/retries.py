@@ -4,7 +4,7 @@ from functools import partial
 from typing import Unpack
 
 from relay.operator.bulk import Bulk, How, make_due
-from relay.operator.selection import WIDTH, Selection, Walk
+from relay.operator.selection import WIDTH, Selection, Walk, tenant_walk
 from relay.rules.redrive import Report, retryable, waits_for_retry
 
 
@@ -12,7 +12,7 @@ class Retries(Bulk):
     """Makes jobs due that wait for a retry."""
 
     async def retry(self, selection: Selection, *, reset_attempts: bool = False, **how: Unpack[How]) -> Report:
-        """Makes the selected jobs due, by destination, priority and the time of their retry.
+        """Makes the selected jobs due, by destination, priority and the time of their retry; a tenant's by id.
 
         Each keeps its place in its entity's order, and the attempts that it has used unless `reset_attempts`.
         """
@@ -21,6 +21,8 @@ class Retries(Bulk):
         return await self._change(selection, Report("retry", how.get("dry_run", False)), retryable, act, how)
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
+        if of_tenant := await tenant_walk(self._database, pinned, waits_for_retry, status="pending", due=False):
+            return [of_tenant]
         [[(began,)], ranges] = await self._database.transact(
             ("now", {}), ("retry_ranges", {"destination": pinned.destination})
         )

@@ -8,6 +8,8 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
+from relay.errors import RelayError
+from relay.model.endpoint import ALL_ENDPOINTS, PREFIX
 from relay.rules.redrive import JobSummary
 from relay.rules.times import TimeRange
 
@@ -23,7 +25,8 @@ class Selection:
     a waiting job was inserted; a timedelta counts back from the database's now(). `error` is part of the last attempt's
     error class and detail, in upper or lower case. `idempotency_key` selects jobs for an erasure. `limit` keeps the
     first jobs by destination and id. `unrouted` selects jobs without a subscriber instead of jobs that wait for a
-    destination. `discard_reason` selects the jobs that this rule has discarded.
+    destination. `discard_reason` selects the jobs that this rule has discarded. The `destination` `ep.*` selects the
+    jobs of all endpoints, and `without_endpoints` selects none of them.
     """
 
     ids: tuple[int, ...] = ()
@@ -37,6 +40,26 @@ class Selection:
     limit: int | None = None
     unrouted: bool = False
     discard_reason: str | None = None
+    tenant: str | None = None
+    without_endpoints: bool = False
+
+    @property
+    def one_destination(self) -> str | None:
+        """The destination, unless it stands for all endpoints."""
+        return None if self.destination == ALL_ENDPOINTS else self.destination
+
+    @property
+    def first_destination(self) -> str:
+        """Where a walk through an index of destinations begins."""
+        return PREFIX if self.destination == ALL_ENDPOINTS else self.destination or ""
+
+    def refuse_all_endpoints(self) -> None:
+        """Raises RelayError if a change of the selected jobs would reach the endpoints of all tenants by a pattern."""
+        if self.destination == ALL_ENDPOINTS and self.tenant is None:
+            raise RelayError(
+                f"{ALL_ENDPOINTS} means the endpoints of all tenants, which only a list accepts; "
+                "to change their jobs, name a tenant or one endpoint"
+            )
 
     def bounds(self, now: datetime) -> tuple[datetime | None, datetime | None]:
         """Returns `since` and `until` as times; a timedelta counts back from `now`."""
@@ -51,7 +74,7 @@ class Selection:
     def filters(self) -> dict[str, object]:
         """The parameters of the filters that apply to every kind of job."""
         names = ("destination", "topic", "entity_key", "since", "until", "idempotency_key", "discard_reason")
-        return {name: getattr(self, name) for name in names}
+        return {name: getattr(self, name) for name in (*names, "tenant", "without_endpoints")}
 
 
 async def resolve_range(database: Database, selection: Selection) -> tuple[Selection, TimeRange | None]:
@@ -59,6 +82,14 @@ async def resolve_range(database: Database, selection: Selection) -> tuple[Selec
     [[(now,)]] = await database.transact(("now", {}))
     since, until = selection.bounds(now)
     return replace(selection, since=since, until=until), selection.time_range(now)
+
+
+async def reads_by_tenant(database: Database, selection: Selection) -> bool:
+    """Whether a tenant is selected, and the index job_tenant exists. Only installations with endpoints have it."""
+    if selection.tenant is None:
+        return False
+    [indexes] = await database.transact(("endpoint_indexes", {}))
+    return any(name == "job_tenant" for (name,) in indexes)
 
 
 class IndexPosition(NamedTuple):
@@ -98,5 +129,14 @@ def walk_of(
 ) -> Walk:
     """Returns one of the walks of jobs.sql, in steps of 1,000 jobs. `filters` replace those of the selection."""
     found = {**selection.filters, "status": None, "error": selection.error, "ids": [], "walk": walk, "by_end": False}
-    fixed = {"due": None, "counting": False, "most": WIDTH, "width": WIDTH}
+    fixed = {"due": None, "counting": False, "by_tenant": False, "most": WIDTH, "width": WIDTH}
     return Walk("jobs", {**found, **fixed, **filters}, start, fits)
+
+
+async def tenant_walk(
+    database: Database, selection: Selection, fits: Callable[[JobSummary], bool], **filters: object
+) -> Walk | None:
+    """Returns the walk through the jobs of the selected tenant, by id; None unless it `reads_by_tenant`."""
+    if not await reads_by_tenant(database, selection):
+        return None
+    return walk_of("oldest", selection, IndexPosition(), fits, by_tenant=True, **filters)

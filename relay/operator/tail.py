@@ -9,6 +9,8 @@ from datetime import datetime, timedelta
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.discard import DiscardReason
+from relay.model.endpoint import EndpointLabel
+from relay.operator.labels import labelled
 from relay.rules.discard import described
 
 _POLL_S = 1.0
@@ -35,6 +37,8 @@ class EndedAttempt:
     error: str | None
     discard_reason: DiscardReason | None
     superseded_by: int | None
+    tenant: str | None = None
+    endpoint: EndpointLabel | None = None
 
     @property
     def key(self) -> str:
@@ -42,11 +46,13 @@ class EndedAttempt:
         return f"{self.job_id}-{self.claim}" + ("-discarded" if self.discard_reason else "")
 
 
-async def newest(database: Database, *, destination: str | None, entity_key: str | None) -> list[EndedAttempt]:
-    """Returns those of the last attempts that match, the newest first."""
+async def newest(
+    database: Database, *, destination: str | None, entity_key: str | None, most: int
+) -> list[EndedAttempt]:
+    """Returns at most `most` of the last attempts that match, the newest first."""
     filters = {"since": "-infinity", "destination": destination, "entity_key": entity_key, "width": WIDTH}
     [rows] = await database.transact(("tail", filters))
-    return [_ended(row) for row in reversed(rows)]
+    return await labelled(database, [_ended(row) for row in reversed(rows[-most:])])
 
 
 async def tail(
@@ -59,9 +65,8 @@ async def tail(
         filters = {"since": since, "destination": destination, "entity_key": entity_key, "width": WIDTH}
         [[(now,)], rows] = await database.transact(("now", {}), ("tail", filters))
         ended = [_ended(row) for row in rows]
-        for each in ended:
-            if each.key not in known:
-                yield each
+        for each in await labelled(database, [each for each in ended if each.key not in known]):
+            yield each
         since, known = max(began, now - _OVERLAP), {each.key for each in ended}
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), _POLL_S)

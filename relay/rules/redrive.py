@@ -22,6 +22,7 @@ from typing import Literal
 
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
+from relay.model.endpoint import EndpointLabel
 from relay.rules.text import counted
 
 _DONE = {
@@ -47,7 +48,8 @@ class JobSummary:
     `holds_lane` is false for a finished job, and for a dead one that does not block its lane. `behind` counts the jobs
     that wait behind it in its lane, up to a cap; None without `holds_lane`. `retry_at` is the time of its next attempt,
     None unless it waits for a retry. `discard_reason` is the rule that has discarded it. A job is `past_expiry` after
-    its `expires_at`, or when it is older than the `max_age_s` of its destination.
+    its `expires_at`, or when it is older than the `max_age_s` of its destination. `endpoint` is None unless its
+    destination is an endpoint that still exists.
     """
 
     id: int
@@ -64,6 +66,8 @@ class JobSummary:
     retry_at: datetime | None = None
     discard_reason: DiscardReason | None = None
     past_expiry: bool = False
+    tenant: str | None = None
+    endpoint: EndpointLabel | None = None
 
     @property
     def overtaken(self) -> bool:

@@ -39,6 +39,8 @@ PATHS = {
     "a due job behind very many": "/admin/jobs/{last}",
     "a job of the hot entity": "/admin/jobs/{hot}",
     "search by a key": "/admin/jobs?q=nothing-like-it",
+    "jobs of a tenant": "/admin/jobs?tenant=nothing-like-it",
+    "waiting jobs of endpoints": "/admin/jobs?status=waiting&destination=ep.*",
     "payload search": "/admin/jobs?since=2h&payload=$.note%3D%3D1",
     "events": "/admin/jobs?topic=relay.*",
     "attempts": "/admin/attempts",

@@ -12,7 +12,7 @@ from relay.database.connection.pool import Transaction
 #: How many jobs of one priority a batch scans.
 WIDTH = 500
 _PRIORITIES = 4
-_NO_FILTERS = dict.fromkeys(("topic", "entity_key", "since", "until", "error"))
+_NO_FILTERS = dict.fromkeys(("tenant", "topic", "entity_key", "since", "until", "error"))
 
 
 class Walk(NamedTuple):

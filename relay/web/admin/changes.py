@@ -12,7 +12,7 @@ from relay.web.admin.access import Session
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import FILTERS, JOB_FILTERS, filters_in, number, text
 from relay.web.admin.query import refuse_unknown
-from relay.web.admin.service import CHANGES, MOST_AT_ONCE, AdminService, Verb
+from relay.web.admin.service import CHANGES, MOST_AT_ONCE, AdminService, Verb, change_leaves_out_endpoints
 from relay.web.admin.templating import Pages, Templating, report_text
 
 
@@ -34,10 +34,11 @@ class ChangePages(Pages):
     async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
         """Shows what a change of the selected or matching jobs would do, with the form that does it."""
         query = request.query_params
-        filters, destination, more = filters_in(query, JOB_FILTERS), None, False
+        filters, destination, more, without_endpoints = filters_in(query, JOB_FILTERS), None, False, False
         if query.get("all") == "1":
             refuse_unknown(query, _parameters(verb))
             ids, more = await self._service.matching(verb, filters, session.role)
+            without_endpoints = self._service.has_endpoints and change_leaves_out_endpoints(verb, filters)
         elif not (ids := _ids(query.getlist("id"))):
             refuse_unknown(query, _parameters(verb))
             destination = filters.pop("destination", None)
@@ -55,6 +56,7 @@ class ChangePages(Pages):
             ids=ids,
             options=options,
             more=more or report.matched >= MOST_AT_ONCE,
+            without_endpoints=without_endpoints,
             report=report,
             sentence=report_text(report),
         )

@@ -71,9 +71,14 @@ paths:
       summary: Dead letters, by destination and id
       description: >-
         One request scans at most 1,000 dead letters, so a page can be short, or even empty, before the last one.
-        Continue until `after` is null.
+        Continue until `after` is null. The dead jobs of endpoints are listed only with `tenant` or `destination`.
       parameters:
-        - *destination
+        - &destinations
+          name: destination
+          in: query
+          description: Only for this destination or endpoint. `ep.*` means all endpoints.
+          schema: {type: string}
+        - &tenant {name: tenant, in: query, description: Only jobs of this tenant., schema: {type: string}}
         - &topic {name: topic, in: query, description: 'A topic, or a pattern such as `order.*`.', schema: {type: string}}
         - &entity {name: entity, in: query, schema: {type: string}}
         - {name: since, in: query, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
@@ -93,7 +98,7 @@ paths:
       summary: Redrive dead letters, or by `ids` jobs that a rule has discarded
       description: &selection >-
         Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while
-        `matched` is 1,000.
+        `matched` is 1,000. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids.
       takes:
         properties:
           <<: &selected
@@ -126,14 +131,16 @@ paths:
       summary: Jobs in any status
       description: >-
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
-        destination, entity and id. One request examines at most 10,000 jobs (2,500 with `error`), or twice as many
-        with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue until
-        `cursor` is null.
+        destination, entity and id. One request examines at most 10,000 jobs (2,500 with `error` or `tenant`), or twice
+        as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
+        until `cursor` is null.
       parameters:
         - name: status
           in: query
-          schema: {enum: [pending, running, blocked, done, dead, discarded, unrouted]}
-        - *destination
+          description: '`waiting` means pending or blocked.'
+          schema: {enum: [pending, running, blocked, done, dead, discarded, unrouted, waiting]}
+        - *destinations
+        - *tenant
         - *topic
         - *entity
         - {name: since, in: query, description: 'Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}

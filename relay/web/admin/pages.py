@@ -8,14 +8,18 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.discard import REVOCABLE_REASONS
-from relay.model.endpoint import is_endpoint
+from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.operator.dead_letters import leaves_out_endpoints
 from relay.operator.endpoints.scope import is_name
+from relay.operator.listing import WAITING
 from relay.operator.status import Forecast
 from relay.operator.tail import WIDTH
 from relay.operator.traffic import PERIODS
 from relay.web.admin.access import Session
 from relay.web.admin.attention import attention
+from relay.web.admin.find import meanings
 from relay.web.admin.guard import Guard
+from relay.web.admin.links import jobs_path
 from relay.web.admin.params import (
     FILTERS,
     JOB_FILTERS,
@@ -88,15 +92,16 @@ class OutboxPages(Pages):
     async def dead(self, request: Request, session: Session) -> Response:
         """Shows a page of dead letters that match the filters."""
         filters = filters_in(request.query_params)
-        page = await self._service.dead_letters(
-            selection(filters), after=parse_position(request.query_params), most=_SHOWN
-        )
+        selected = selection(filters)
+        page = await self._service.dead_letters(selected, after=parse_position(request.query_params), most=_SHOWN)
         after = format_position(page.after)
         following = urlencode({**filters, "after": after}) if after else None
         return self._templating.page(
             session,
             "dead.html",
             filters=filters,
+            selected=selected,
+            without_endpoints=leaves_out_endpoints(selected),
             jobs=page.jobs,
             names=await self._service.destination_names(),
             time_range=page.range,
@@ -108,9 +113,10 @@ class OutboxPages(Pages):
         """Shows a page of jobs that match the filters, or leads to what the search field `q` asks for."""
         query = request.query_params
         if sought := text(query, "q"):
-            found = await self._service.find(sought)
-            where = f"/{found[0].id}" if len(found) == 1 else f"?{urlencode({'key': sought})}"
-            return self._guard.redirect(f"/jobs{where}")
+            return await self._find(sought, session)
+        if dict(query) == {"destination": ALL_ENDPOINTS}:
+            # Deliveries to the healthy endpoints would fill the first pages, and hide the few jobs that wait.
+            return self._guard.redirect(jobs_path(status=WAITING, destination=ALL_ENDPOINTS))
         filters = filters_in(query, JOB_FILTERS)
         page = await self._service.jobs(filters, session.role, after=cursor(query), most=_SHOWN)
         shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
@@ -119,6 +125,7 @@ class OutboxPages(Pages):
             session,
             "jobs.html",
             filters=filters,
+            selected=selection(filters),
             page=page,
             following=following,
             counts=await self._service.job_counts(shared),
@@ -128,6 +135,12 @@ class OutboxPages(Pages):
             query=urlencode(filters),
         )
 
+    async def _find(self, sought: str, session: Session) -> Response:
+        found = await meanings(self._service, sought)
+        if len(found) == 1:
+            return self._guard.redirect(found[0].path)
+        return self._templating.page(session, "find.html", 200 if found else 409, sought=sought, meanings=found)
+
     async def job(self, request: Request, session: Session) -> Response:
         """Shows one job."""
         view = await self._service.job(number(request.path_params["id"], "id"), session.role)
@@ -136,7 +149,7 @@ class OutboxPages(Pages):
     async def attempts(self, request: Request, session: Session) -> Response:
         """Shows the newest attempts; the script adds new ones as they end."""
         filters = filters_in(request.query_params, _ATTEMPT_FILTERS)
-        found = (await self._service.attempts(filters))[:_SHOWN_ATTEMPTS]
+        found = await self._service.attempts(filters, most=_SHOWN_ATTEMPTS)
         names = await self._service.destination_names()
         return self._templating.page(
             session, "attempts.html", filters=filters, names=names, attempts=found, width=WIDTH

@@ -11,7 +11,7 @@ from relay.operator.listing import parse_cursor
 from relay.operator.selection import IndexPosition, Selection
 from relay.rules.times import parse_duration, parse_time
 
-FILTERS = ("destination", "topic", "entity", "since", "until", "error")
+FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error")
 JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")
 # The values of the filter `due`.
 DUE = {"now": True, "later": False}
@@ -56,6 +56,7 @@ def selection(filters: Mapping[str, str]) -> Selection:
         raise HTTPException(400, str(error)) from error
     return Selection(
         destination=filters.get("destination"),
+        tenant=filters.get("tenant"),
         topic=filters.get("topic"),
         entity_key=filters.get("entity"),
         since=since,

@@ -1,7 +1,7 @@
 """The operations behind the dashboard and the API, so that both return the same data."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
@@ -16,10 +16,10 @@ from relay.operator.audit import Operation, audit_log
 from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.configured import DestinationView, configured
-from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position
+from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position, leaves_out_endpoints
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import Cancelled, JobDetails, Jobs, without_responses
-from relay.operator.listing import SORTS, STATUSES, JobCount, JobPage, ListedJob, count_jobs, list_jobs
+from relay.operator.listing import SORTS, STATUS_FILTERS, JobCount, JobPage, ListedJob, count_jobs, list_jobs
 from relay.operator.ping import Pinged, PingRequest, ping, record, request
 from relay.operator.registry import Destinations
 from relay.operator.replays import Replays
@@ -130,37 +130,52 @@ class AdminService:
         """Returns what all replicas did in one of the PERIODS, for one destination or for all together."""
         return await traffic(self._database, period, destination)
 
-    async def attempts(self, filters: Mapping[str, str]) -> list[EndedAttempt]:
+    async def attempts(self, filters: Mapping[str, str], *, most: int) -> list[EndedAttempt]:
         """Returns the newest attempts that match the filters `destination` and `entity`."""
-        return await newest(self._database, destination=filters.get("destination"), entity_key=filters.get("entity"))
+        destination, entity_key = filters.get("destination"), filters.get("entity")
+        return await newest(self._database, destination=destination, entity_key=entity_key, most=most)
 
     async def dead_letters(self, selection: Selection, *, after: Position | None, most: int) -> Page:
         """Returns some of the selected dead letters; see `DeadLetters.page`."""
         return await self._dead_letters().page(selection, after=after, most=most, behind_cap=BEHIND_CAP)
 
     async def matching(self, verb: Verb, filters: Mapping[str, str], role: Role | None) -> tuple[list[int], bool]:
-        """Returns the ids of the first MOST_AT_ONCE jobs to change, and whether there may be more."""
+        """Returns the ids of the first MOST_AT_ONCE jobs to change, and whether there may be more.
+
+        Dead letters of endpoints are among them only if a tenant or an endpoint is named. Raises RelayError for `ep.*`
+        without a tenant.
+        """
+        selected = selection(filters)
+        selected.refuse_all_endpoints()
         if CHANGES[verb].kind is DeadLetters:
-            letters = await self.dead_letters(selection(filters), after=None, most=MOST_AT_ONCE)
+            letters = await self.dead_letters(selected, after=None, most=MOST_AT_ONCE)
             return [job.id for job in letters.jobs], letters.after is not None
-        page = await self.jobs(filters, role, after=None, most=MOST_AT_ONCE)
+        left_out = change_leaves_out_endpoints(verb, filters)
+        page = await self.jobs(filters, role, after=None, most=MOST_AT_ONCE, without_endpoints=left_out)
         return [job.id for job in page.jobs], page.cursor is not None
 
     async def jobs(
-        self, filters: Mapping[str, str], role: Role | None, *, after: IndexPosition | None, most: int
+        self,
+        filters: Mapping[str, str],
+        role: Role | None,
+        *,
+        after: IndexPosition | None,
+        most: int,
+        without_endpoints: bool = False,
     ) -> JobPage:
         """Returns some of the jobs that match the filters in JOB_FILTERS."""
         if "payload" in filters and not self.shows_payloads(role):
             raise HTTPException(403, "the viewer token does not show payloads")
         if "payload" in filters and "since" not in filters:
             raise HTTPException(400, "payload: give a time range with since")
-        how = {name: chosen(filters, name, known) for name, known in (("status", STATUSES), ("sort", SORTS))}
+        how = {name: chosen(filters, name, known) for name, known in (("status", STATUS_FILTERS), ("sort", SORTS))}
         texts = {name: filters.get(name) for name in ("key", "payload")}
         due = DUE.get(chosen(filters, "due", DUE) or "")
+        selected = replace(selection(filters), without_endpoints=without_endpoints)
         try:
             with traced_to(filters.items):
                 return await list_jobs(
-                    self._database, selection(filters), most=most, after=after, reach=REACH, due=due, **how, **texts
+                    self._database, selected, most=most, after=after, reach=REACH, due=due, **how, **texts
                 )
         except INVALID_VALUES as error:
             if after is None:
@@ -180,13 +195,6 @@ class AdminService:
         """Returns the first OFFERED names of the registered and the configured destinations."""
         registered = await Destinations(self._database).registered()
         return sorted({*self._destinations, *(each.name for each in registered)})[:OFFERED]
-
-    async def find(self, key: str) -> list[JobSummary]:
-        """Returns the job with this id or, if there is none, the jobs with this idempotency key.
-
-        Raises RelayError if no job matches.
-        """
-        return await self.summaries(_as_ids(key)) or await self.summaries(await self._jobs().find(key, reach=REACH))
 
     async def listed_by_id(self, text: str) -> list[ListedJob]:
         """Returns the job whose id is `text`, as lists have it; nothing if there is none."""
@@ -280,6 +288,12 @@ class AdminService:
 
     def _jobs(self, actor: str = "") -> Jobs:
         return Jobs(self._database, actor=actor)
+
+
+def change_leaves_out_endpoints(verb: Verb, filters: Mapping[str, str]) -> bool:
+    """Whether a change of all jobs that match leaves out the dead jobs of endpoints."""
+    of_dead = CHANGES[verb].kind is DeadLetters or filters.get("status") == "dead"
+    return of_dead and leaves_out_endpoints(selection(filters))
 
 
 def _as_ids(text: str) -> list[int]:

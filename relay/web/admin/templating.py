@@ -6,6 +6,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from relay import __version__
+from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.dead_letters import BEHIND_CAP
 from relay.rules.text import by_name, counted
 from relay.web.admin import chart
@@ -28,6 +29,8 @@ class Templating:
             base=base,
             here=here,
             has_endpoints=has_endpoints,
+            all_endpoints=ALL_ENDPOINTS,
+            is_endpoint=is_endpoint,
             version=__version__,
             form_token_name=FORM_TOKEN,
             behind_cap=BEHIND_CAP,

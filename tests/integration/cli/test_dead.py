@@ -102,7 +102,7 @@ async def test_as_json(relay: Relay, dead_letters: dict[str, int]) -> None:
         "id": dead_letters["blocking"], "destination": "billing", "topic": "order.sent", "entity_key": "order-1",
         "status": "dead", "holds_lane": True, "redrive": False, "attempts": 12,
         "finished_at": "2026-01-02T03:04:05+00:00", "error": "status: 503 Service Unavailable", "behind": 0,
-        "retry_at": None, "discard_reason": None, "past_expiry": False,
+        "retry_at": None, "discard_reason": None, "past_expiry": False, "tenant": None, "endpoint": None,
     }  # fmt: skip
 
 

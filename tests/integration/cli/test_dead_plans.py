@@ -14,7 +14,7 @@ from tests.integration.database.test_plans import named_indexes
 from tests.support.postgres import Postgres
 
 NOTHING: Parameters = dict.fromkeys(
-    ("destination", "topic", "entity_key", "since", "until", "error", "idempotency_key", "discard_reason")
+    ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "idempotency_key", "discard_reason")
 )
 LANES = [f"order-{n}" for n in range(100)]
 CASES: dict[str, Parameters] = {

@@ -12,7 +12,7 @@ from tests.integration.database.plan import Mode, Planner, Statistics, buffers, 
 from tests.integration.database.test_plans import named_indexes
 from tests.support.postgres import Postgres
 
-FILTERS: Parameters = dict.fromkeys(("destination", "topic", "entity_key", "since", "until"))
+FILTERS: Parameters = dict.fromkeys(("destination", "tenant", "topic", "entity_key", "since", "until"))
 AUDIT: Parameters = {"verb": "cancel", "actor": "test", "why": None}
 PLANS: dict[str, tuple[str, Parameters, str]] = {
     "running": ("count_running", {**FILTERS, "destination": "billing", "cap": 1000}, "job_running"),

@@ -151,7 +151,7 @@ async def test_a_time_range_is_found_without_reading_what_lies_outside(database:
 
 
 FILTERS: Parameters = {**NOTHING, "status": None, "due": None, "by_end": False, "counting": False, "ids": [],
-                       "most": 100, "width": 100}  # fmt: skip
+                       "by_tenant": False, "without_endpoints": False, "most": 100, "width": 100}  # fmt: skip
 START = {"newest": 2**62}
 INDEX = {"newest": "job_pkey", "oldest": "job_pkey", "due": "job_due", "lanes": "job_lane", "dead": "job_dead",
          "unrouted": "job_unrouted", "running": "job_running", "ids": "job_pkey"}  # fmt: skip

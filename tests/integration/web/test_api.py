@@ -115,7 +115,7 @@ REFUSED: list[tuple[str, str, Any, int]] = [
     ("GET", "v1/jobs/999999", None, 404),
     ("GET", "v1/jobs/abc", None, 400),
     ("GET", "v1/jobs/99999999999999999999", None, 400),
-    ("GET", "v1/jobs?status=waiting", None, 400),
+    ("GET", "v1/jobs?status=stuck", None, 400),
     ("GET", "v1/traffic?period=1y", None, 400),
     ("GET", "v1/jobs?cursor=abc", None, 400),
     ("GET", "v1/jobs?key=a%00b", None, 400),

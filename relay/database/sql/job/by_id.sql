@@ -6,7 +6,7 @@
 -- order   destination, id; so id within a lane.
 SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.holds_lane, j.redrive, j.attempts, j.finished_at, a.error,
        NULL AS behind, CASE WHEN j.status = 'pending' AND j.attempts > 0 AND j.run_at > now() THEN j.run_at END AS retry_at,
-       j.discard_reason,
+       j.discard_reason, j.tenant,
        (j.expires_at <= now()
         OR coalesce(j.scheduled_at, j.created_at)
            <= now() - (%(max_ages_s)s::jsonb ->> j.destination)::float8 * interval '1 s') IS TRUE AS past_expiry

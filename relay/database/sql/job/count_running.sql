@@ -6,7 +6,9 @@ SELECT count(*)::integer
   FROM (SELECT
           FROM outbox.job j
          WHERE j.status = 'running'
-           AND (%(destination)s::text IS NULL OR j.destination = %(destination)s::text)
+           AND (%(destination)s::text IS NULL OR j.destination = %(destination)s::text
+                OR (%(destination)s::text = 'ep.*' AND starts_with(j.destination, 'ep.')))
+           AND (%(tenant)s::text IS NULL OR j.tenant = %(tenant)s::text)
            AND (%(topic)s::text IS NULL OR j.topic = %(topic)s::text
                 OR (right(%(topic)s::text, 1) = '*' AND starts_with(j.topic, left(%(topic)s::text, -1))))
            AND (%(entity_key)s::text IS NULL OR j.entity_key = %(entity_key)s::text)

@@ -6,8 +6,14 @@
 -- `due` are pending jobs, `lanes` are unfinished jobs with an entity key; `dead`, `unrouted` and `running` are the jobs
 -- in that status. Of the running jobs only the first `width` by destination are scanned.
 --
--- Without a `destination`, `dead` reads the ranges before and behind the endpoints, whose names continue in hexadecimal.
--- Their dead jobs concern their tenants, and can be very many.
+-- With `by_tenant`, `newest` and `oldest` scan only the jobs of `tenant`. That needs job_tenant, which only installations
+-- with endpoints have. The second bound on the id lets the others plan these two branches, which they never run.
+--
+-- The dead jobs of endpoints can be very many. So with `without_endpoints` or a `tenant`, `dead` reads the ranges before
+-- and behind the endpoints, whose names continue in hexadecimal, and between them those of the tenant's endpoints.
+--
+-- The `destination` `ep.*` matches all endpoints. Their names sort before 'eq'; see outbox.after_endpoints. The `status`
+-- `waiting` matches pending and blocked jobs; in `due` only the unordered ones, since `lanes` has the others.
 --
 -- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. `error` is the class and
 -- detail of the last attempt. `due` selects the pending jobs whose time has come, or has not. A filter that is null
@@ -18,34 +24,56 @@
 -- minute covers the length of that transaction.
 --
 -- locks   none.
--- index   job_pkey, job_due, job_lane, job_dead, job_unrouted or job_running; attempt_pkey. "The rows from here on" can
---         only be read from that index. With an equality and an order by id instead, a planner that misjudges the
---         number of rows would walk job_pkey.
+-- index   job_pkey, job_due, job_lane, job_dead, job_unrouted, job_running or job_tenant; attempt_pkey, endpoint_slot.
+--         "The rows from here on" can only be read from that index. With an equality and an order by id instead, a
+--         planner that misjudges the number of rows would walk job_pkey.
 -- order   that of the index; running jobs by id. `run_at` is returned as text too, which is exact.
 WITH past_endpoints AS MATERIALIZED (
     SELECT least('ep.g', outbox.after_endpoints(greatest(%(after_destination)s::text, 'ep.'))) AS name
-     WHERE %(destination)s::text IS NULL
+     WHERE (%(without_endpoints)s::boolean OR %(tenant)s::text IS NOT NULL)
+       AND coalesce(%(destination)s::text, 'ep.*') = 'ep.*'
        AND (%(after_destination)s::text < 'ep.' OR starts_with(%(after_destination)s::text, 'ep.'))
+),
+of_tenant AS MATERIALIZED (
+    SELECT e.name FROM outbox.endpoint e WHERE e.tenant = %(tenant)s::text
 ),
 scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.id DESC) AS ordinal
        FROM outbox.job j
-      WHERE %(walk)s::text = 'newest' AND j.id < %(after_id)s::bigint
+      WHERE %(walk)s::text = 'newest' AND NOT %(by_tenant)s::boolean AND j.id < %(after_id)s::bigint
       ORDER BY j.id DESC
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
-      WHERE %(walk)s::text = 'oldest' AND j.id > %(after_id)s::bigint
+      WHERE %(walk)s::text = 'oldest' AND NOT %(by_tenant)s::boolean AND j.id > %(after_id)s::bigint
       ORDER BY j.id
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
+           row_number() OVER (ORDER BY j.tenant DESC, j.id DESC) AS ordinal
+       FROM outbox.job j
+      WHERE %(walk)s::text = 'newest' AND %(by_tenant)s::boolean AND j.id < %(after_id)s::bigint
+        AND (j.tenant, j.id) < (%(tenant)s::text, %(after_id)s::bigint) AND j.tenant >= %(tenant)s::text
+      ORDER BY j.tenant DESC, j.id DESC
+      LIMIT %(width)s)
+     UNION ALL
+    (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
+           row_number() OVER (ORDER BY j.tenant, j.id) AS ordinal
+       FROM outbox.job j
+      WHERE %(walk)s::text = 'oldest' AND %(by_tenant)s::boolean AND j.id > %(after_id)s::bigint
+        AND (j.tenant, j.id) > (%(tenant)s::text, %(after_id)s::bigint) AND j.tenant <= %(tenant)s::text
+      ORDER BY j.tenant, j.id
+      LIMIT %(width)s)
+     UNION ALL
+    (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'ids' AND j.id = ANY (%(ids)s::bigint[]) AND j.id > %(after_id)s::bigint
@@ -53,7 +81,7 @@ scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'due' AND j.status = 'pending'
@@ -64,7 +92,7 @@ scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.destination, j.entity_key, j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'lanes' AND j.holds_lane AND j.entity_key IS NOT NULL
@@ -74,13 +102,30 @@ scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.destination, j.id) AS ordinal
        FROM ((SELECT k.*
                 FROM outbox.job k
-               WHERE %(walk)s::text = 'dead' AND %(destination)s::text IS NULL AND k.status = 'dead'
+               WHERE %(walk)s::text = 'dead' AND EXISTS (SELECT FROM past_endpoints) AND k.status = 'dead'
                  AND (k.destination, k.id) > (%(after_destination)s::text, %(after_id)s::bigint) AND k.destination < 'ep.'
                ORDER BY k.destination, k.id
+               LIMIT %(width)s)
+              UNION ALL
+             (SELECT d.*
+                FROM (SELECT t.name
+                        FROM of_tenant t, past_endpoints p
+                       WHERE %(walk)s::text = 'dead' AND t.name >= %(after_destination)s::text AND t.name < p.name
+                       ORDER BY t.name) e
+               CROSS JOIN LATERAL (
+                     SELECT k.*
+                       FROM outbox.job k
+                      WHERE k.status = 'dead' AND k.destination <= e.name
+                        AND (k.destination, k.id)
+                            > (e.name, CASE WHEN e.name = %(after_destination)s::text THEN %(after_id)s::bigint ELSE 0 END)
+                      ORDER BY k.destination, k.id
+                      LIMIT %(width)s
+                     ) d
+               ORDER BY e.name, d.id
                LIMIT %(width)s)
               UNION ALL
              (SELECT k.*
@@ -95,7 +140,7 @@ scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
-           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'unrouted' AND j.status = 'unrouted' AND j.id > %(after_id)s::bigint
@@ -103,7 +148,7 @@ scanned AS MATERIALIZED (
       LIMIT %(width)s)
      UNION ALL
     (SELECT r.id, r.destination, r.topic, r.entity_key, r.idempotency_key, r.status, r.attempts,
-           r.created_at, r.run_at, r.finished_at, r.priority, r.discard_reason, r.superseded_by,
+           r.created_at, r.run_at, r.finished_at, r.priority, r.discard_reason, r.superseded_by, r.tenant,
            row_number() OVER (ORDER BY r.id) AS ordinal
        FROM (SELECT j.*
                FROM outbox.job j
@@ -118,6 +163,7 @@ found AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT CASE WHEN %(walk)s::text IN ('due', 'lanes', 'dead')
                        THEN %(destination)s::text IS NULL
+                            OR (%(destination)s::text = 'ep.*' AND s.destination < 'eq')
                             OR (s.destination = %(destination)s::text
                                 AND (%(walk)s::text <> 'lanes' OR %(entity_key)s::text IS NULL
                                      OR s.entity_key = %(entity_key)s::text))
@@ -132,10 +178,14 @@ found AS MATERIALIZED (
            ) h
      CROSS JOIN LATERAL (
            SELECT coalesce(
-                  (%(status)s::text IS NULL OR s.status = %(status)s::text)
+                  (%(status)s::text IS NULL OR s.status = %(status)s::text
+                   OR (%(status)s::text = 'waiting' AND s.status IN ('pending', 'blocked')
+                       AND (%(walk)s::text <> 'due' OR s.entity_key IS NULL)))
                   AND (%(due)s::boolean IS NULL OR (s.status = 'pending' AND (s.run_at <= now()) = %(due)s::boolean))
-                  AND (%(destination)s::text IS NULL OR s.destination = %(destination)s::text)
-                  AND (%(destination)s::text IS NOT NULL OR %(walk)s::text <> 'dead' OR NOT starts_with(s.destination, 'ep.'))
+                  AND (%(destination)s::text IS NULL OR s.destination = %(destination)s::text
+                       OR (%(destination)s::text = 'ep.*' AND starts_with(s.destination, 'ep.')))
+                  AND (NOT %(without_endpoints)s::boolean OR starts_with(s.destination, 'ep.') IS NOT TRUE)
+                  AND (%(tenant)s::text IS NULL OR s.tenant = %(tenant)s::text)
                   AND (%(topic)s::text IS NULL OR s.topic = %(topic)s::text
                        OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1))))
                   AND (%(entity_key)s::text IS NULL OR s.entity_key = %(entity_key)s::text)
@@ -155,7 +205,7 @@ found AS MATERIALIZED (
      LIMIT %(most)s + 1
 )
 SELECT p.id, p.destination, p.topic, p.entity_key, p.idempotency_key, p.status, p.attempts, p.created_at, p.run_at,
-       p.finished_at, p.discard_reason, p.superseded_by,
+       p.finished_at, p.discard_reason, p.superseded_by, p.tenant,
        (SELECT a.error_class || ': ' || a.detail
           FROM outbox.attempt a
          WHERE a.job_id = p.id AND NOT %(counting)s::boolean

@@ -9,7 +9,7 @@
 -- index   job_due; attempt_pkey.
 -- order   run_at, id. `run_at` is returned as text too, which is exact.
 WITH scanned AS MATERIALIZED (
-    SELECT j.id, j.destination, j.topic, j.entity_key, j.priority, j.run_at, j.created_at
+    SELECT j.id, j.destination, j.tenant, j.topic, j.entity_key, j.priority, j.run_at, j.created_at
       FROM outbox.job j
      WHERE j.status = 'pending' AND j.destination = %(destination)s::text AND j.priority = %(priority)s::smallint
        AND (j.attempts > 0) = true
@@ -34,6 +34,7 @@ SELECT d.id, d.destination, d.topic, d.entity_key, f.matches, d.ordinal = %(widt
  CROSS JOIN LATERAL (
        SELECT coalesce(
               (d.failed_at IS NULL OR d.failed_at <= %(began)s::timestamptz)
+              AND (%(tenant)s::text IS NULL OR d.tenant = %(tenant)s::text)
               AND (%(topic)s::text IS NULL OR d.topic = %(topic)s::text
                    OR (right(%(topic)s::text, 1) = '*' AND starts_with(d.topic, left(%(topic)s::text, -1))))
               AND (%(entity_key)s::text IS NULL OR d.entity_key = %(entity_key)s::text)

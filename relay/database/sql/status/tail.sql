@@ -1,12 +1,12 @@
 -- The attempts that ended since `since`: failed ones, and the last one of each delivered job. Jobs that a rule has
 -- discarded are returned like the latter. At most `width` failed attempts and as many finished jobs are read, the newest.
--- `destination` and `entity_key` select some; null selects all.
+-- `destination` and `entity_key` select some; null selects all, and the destination `ep.*` all endpoints.
 --
 -- locks   none.
 -- index   attempt_failed_at, job_finished; job_pkey.
 -- order   their end.
 SELECT ended.*
-  FROM ((SELECT a.failed_at AS at, a.job_id, a.claim, j.destination, j.topic, j.entity_key, a.attempt,
+  FROM ((SELECT a.failed_at AS at, a.job_id, a.claim, j.destination, j.tenant, j.topic, j.entity_key, a.attempt,
                 a.error_class || ': ' || a.detail AS error, NULL AS discard_reason, NULL::bigint AS superseded_by
            FROM (SELECT k.*
                    FROM outbox.attempt k
@@ -14,9 +14,9 @@ SELECT ended.*
                   ORDER BY k.failed_at DESC
                   LIMIT %(width)s) a
           CROSS JOIN LATERAL (
-                SELECT i.destination, i.topic, i.entity_key FROM outbox.job i WHERE i.id = a.job_id LIMIT 1) j)
+                SELECT i.destination, i.tenant, i.topic, i.entity_key FROM outbox.job i WHERE i.id = a.job_id LIMIT 1) j)
          UNION ALL
-        (SELECT d.finished_at, d.id, d.claims, d.destination, d.topic, d.entity_key, d.attempts, NULL,
+        (SELECT d.finished_at, d.id, d.claims, d.destination, d.tenant, d.topic, d.entity_key, d.attempts, NULL,
                 d.discard_reason, d.superseded_by
            FROM (SELECT k.*
                    FROM outbox.job k
@@ -24,6 +24,7 @@ SELECT ended.*
                   ORDER BY k.finished_at DESC
                   LIMIT %(width)s) d
           WHERE d.status = 'done' OR d.discard_reason IS NOT NULL)) ended
- WHERE (%(destination)s::text IS NULL OR ended.destination = %(destination)s::text)
+ WHERE (%(destination)s::text IS NULL OR ended.destination = %(destination)s::text
+        OR (%(destination)s::text = 'ep.*' AND starts_with(ended.destination, 'ep.')))
    AND (%(entity_key)s::text IS NULL OR ended.entity_key = %(entity_key)s::text)
  ORDER BY ended.at, ended.job_id

@@ -1,0 +1,48 @@
+"""What a text in the Find box can mean: a job's id, an idempotency key, a tenant or an entity key."""
+
+from typing import NamedTuple
+
+from relay.web.admin.links import jobs_path
+from relay.web.admin.service import AdminService
+
+
+class Meaning(NamedTuple):
+    """What the text is, such as `tenant`, and the path of its jobs."""
+
+    kind: str
+    path: str
+
+
+async def meanings(service: AdminService, sought: str) -> list[Meaning]:
+    """Returns each meaning for which a bounded search finds a job. A number is often an id and a tenant at once."""
+    by_id = await _by_id(service, sought)
+    paths = {
+        "job id": by_id,
+        "idempotency key": None if by_id else await _by_key(service, sought),
+        "tenant": await _by_filter(service, tenant=sought),
+        "entity key": await _by_filter(service, entity=sought),
+    }
+    return [Meaning(kind, path) for kind, path in paths.items() if path]
+
+
+async def _by_id(service: AdminService, sought: str) -> str | None:
+    found = await service.listed_by_id(sought)
+    return f"/jobs/{found[0].id}" if found else None
+
+
+async def _by_key(service: AdminService, key: str) -> str | None:
+    found = (await service.jobs({"key": key}, None, after=None, most=2)).jobs
+    if len(found) == 1:
+        return f"/jobs/{found[0].id}"
+    return jobs_path(key=key) if found else None
+
+
+async def _by_filter(service: AdminService, **filters: str) -> str | None:
+    page = await service.jobs(filters, None, after=None, most=1)
+    if page.jobs:
+        return jobs_path(**filters)
+    if page.complete:
+        return None
+    # A job that is stuck can be older than those on the first page. The index of its status still has it.
+    counts = await service.job_counts(filters)
+    return next((jobs_path(status=status, **filters) for status, count in counts.items() if count.jobs), None)

@@ -1,0 +1,101 @@
+"""A list of one tenant or of all endpoints reads few pages, however many endpoints and jobs there are."""
+
+from collections.abc import AsyncIterator
+from contextlib import closing
+from typing import get_args
+
+import psycopg
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.statements import Parameters
+from relay.operator.selection import IndexPosition
+from tests.integration.cli.test_job_list import FILTERS
+from tests.integration.database.plan import Mode, Plan, Planner, Statistics, buffers, nodes, scanned
+from tests.support.postgres import Postgres
+
+ENDPOINTS, JOBS = 10_000, 20_000
+# The tenant t0 has 20 endpoints, which lie between the others. Its jobs are the oldest.
+FILL = """
+SET session_replication_role = replica;
+INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)
+SELECT 'ep.' || left(md5(n::text), 20), 't' || CASE WHEN n <= 20 THEN 0 ELSE n END, least(n, 20), '{{*}}', 'https://a.b'
+  FROM generate_series(1, {endpoints}) n;
+INSERT INTO outbox.job (tenant, destination, entity_key, topic, payload, status, finished_at, holds_lane, claims)
+SELECT 't' || CASE WHEN e <= 20 THEN 0 ELSE e END, 'ep.' || left(md5(e::text), 20), 'order-' || n, 'a', '{{}}', status,
+       CASE WHEN status IN ('done', 'dead') THEN now() END, status IN ('pending', 'blocked'), 1
+  FROM generate_series(0, {jobs}) n,
+       LATERAL (SELECT CASE WHEN n < 8000 THEN 1 + n % 20 ELSE 21 + n % ({endpoints} - 20) END,
+                       ('{{done,dead,pending,blocked}}'::text[])[1 + n / 20 % 4]) AS j (e, status);
+ANALYZE outbox.job, outbox.endpoint
+"""
+
+
+def walk(name: str, first: str = "", **filters: object) -> Parameters:
+    start = IndexPosition(2**62 if name == "newest" else 0, first)
+    return {**FILTERS, "walk": name, **start._asdict(), **filters}
+
+
+# The statement, its parameters, and the index of outbox.job that it reads.
+CASES: dict[str, tuple[str, Parameters, str | None]] = {
+    "tenant, newest": ("jobs", walk("newest", tenant="t0", by_tenant=True), "job_tenant"),
+    "tenant, oldest": ("jobs", walk("oldest", tenant="t0", by_tenant=True), "job_tenant"),
+    "small tenant": ("jobs", walk("newest", tenant="t9000", by_tenant=True), "job_tenant"),
+    "no such tenant": ("jobs", walk("oldest", tenant="t", by_tenant=True), "job_tenant"),
+    "tenant, among all": ("jobs", walk("newest", tenant="t0"), "job_pkey"),
+    "tenant, dead": ("jobs", walk("dead", tenant="t0"), "job_dead"),
+    "small tenant, dead": ("jobs", walk("dead", tenant="t9000"), "job_dead"),
+    "dead": ("jobs", walk("dead"), "job_dead"),
+    "dead without endpoints": ("jobs", walk("dead", without_endpoints=True), "job_dead"),
+    "endpoints, dead": ("jobs", walk("dead", "ep.", destination="ep.*"), "job_dead"),
+    "endpoints, pending": ("jobs", walk("due", "ep.", destination="ep.*"), "job_due"),
+    "endpoints, in lanes": ("jobs", walk("lanes", "ep.", destination="ep.*", status="waiting"), "job_lane"),
+    "retries of one destination": ("retry_ranges", {"destination": "ep.8"}, "job_due"),
+    "labels": ("endpoint_labels", {"names": [f"ep.{n:020x}" for n in range(100)]}, None),
+}
+# Pages for 100 jobs and their last attempts.
+MOST = 600
+
+
+async def filled(postgres: Postgres, template: str, endpoints: int, jobs: int) -> str:
+    dsn = postgres.create_database("list_plans", template=template)
+    await migrate(dsn, endpoints=True)
+    with psycopg.connect(dsn, autocommit=True) as connection:
+        connection.execute(FILL.format(endpoints=endpoints, jobs=jobs).encode())
+    return dsn
+
+
+@pytest.fixture(scope="module")
+async def planner(postgres: Postgres, template: str) -> AsyncIterator[Planner]:
+    with closing(Planner(await filled(postgres, template, ENDPOINTS, JOBS))) as planner:
+        yield planner
+
+
+def check(plan: Plan, index: str | None) -> None:
+    assert not scanned(plan) & {"job", "attempt", "endpoint"}
+    read = [node for node in nodes(plan) if node["Actual Loops"] and node.get("Relation Name") in {"job", "endpoint"}]
+    assert {node["Index Name"] for node in read if node["Relation Name"] == "job"} == {index} - {None}
+    # A window and a sort of groups each look ahead.
+    assert sum(node["Actual Rows"] * node["Actual Loops"] for node in read) <= 250
+    assert buffers(plan) <= MOST
+
+
+@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("mode", get_args(Mode))
+@pytest.mark.parametrize("statistics", get_args(Statistics))
+def test_each_list_reads_only_its_index_and_few_pages(
+    planner: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    statement, parameters, index = CASES[name]
+    with planner.knowing(statistics):
+        # The first run also reads the catalog, for the function that it calls.
+        check([planner.explain(statement, parameters, mode, analyze=True) for _ in range(2)][-1], index)
+
+
+@pytest.mark.parametrize("statistics", get_args(Statistics))
+def test_the_lists_are_as_cheap_without_job_tenant(planner: Planner, statistics: Statistics) -> None:
+    with planner.knowing(statistics):
+        planner.fetch("SELECT 1; DROP INDEX outbox.job_tenant")
+        for statement, parameters, index in CASES.values():
+            if index != "job_tenant":
+                check([planner.explain(statement, parameters, "generic", analyze=True) for _ in range(2)][-1], index)

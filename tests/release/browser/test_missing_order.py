@@ -1,0 +1,104 @@
+"""`make browser`: support answers "acme did not get order 42", and knows only the customer."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+from playwright.async_api import Page, expect
+
+from relay.operator.endpoints.scope import Scope
+from tests.conftest import Connection
+from tests.integration.tenants.conftest import DEAD, DONE, acme, added, database, failed, globex, job, rows
+from tests.integration.tenants.policy import POLICY
+from tests.integration.web.site import Site, site
+from tests.release.browser.axe import violations
+from tests.release.browser.conftest import Open
+
+__all__ = ["acme", "database", "globex"]
+
+ERROR = "answered 503 Service Unavailable: upstream connect error or disconnect/reset before headers"
+# The number of pixels by which the page or its table is wider than its frame.
+OVERHANG = """Math.max(...[document.documentElement, ...document.querySelectorAll(".table")]
+                          .map((each) => each.scrollWidth - each.clientWidth))"""
+# The parts of topics, between two dots, that take more than one line.
+BROKEN_WORDS = """[...document.querySelectorAll("[data-label=Topic] div")]
+    .flatMap((each) => [...each.childNodes])
+    .filter((node) => {
+        const range = document.createRange();
+        range.selectNodeContents(node);
+        return range.getClientRects().length > 1;
+    })
+    .map((node) => node.textContent)"""
+
+
+@pytest.fixture
+def seeded() -> bool:
+    """Replaces the jobs of configured destinations that other stories have."""
+    return True
+
+
+@pytest.fixture
+async def dashboard(database: str) -> AsyncIterator[Site]:
+    """The dashboard with endpoints."""
+    async with site(database, endpoints=POLICY) as found:
+        yield found
+
+
+@pytest.fixture
+async def lost(acme: Scope, globex: Scope, connection: Connection) -> int:
+    """The dead job of acme's order 42. Globex has one for its own order 42, and two of its jobs wait."""
+    await added(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
+    await added(globex, "https://integrations.globex.example/hook")
+    await connection.execute("SELECT setval('outbox.job_id_seq', 123456780)")
+    await job(connection, "acme", DONE, entity_key="acme/order-41")
+    dead = [await job(connection, tenant, DEAD, entity_key=f"{tenant}/order-42") for tenant in ("acme", "globex")]
+    for job_id in dead:
+        await failed(connection, job_id)
+    await connection.execute("UPDATE outbox.attempt SET detail = %s", (ERROR,))
+    for state in ({"run_at": "now() + interval '2 h'"}, {"status": "'blocked'"}):
+        state["topic"] = "'subscription.payment_failed'"
+        await job(connection, "globex", state, entity_key="globex/0b9f6a52-7c1e-4d3a-9f55-2e8c41d7a6b0")
+    return dead[0]
+
+
+async def find(page: Page, text: str) -> None:
+    await page.get_by_role("search", name="Jobs").get_by_role("textbox").fill(text)
+    await page.keyboard.press("Enter")
+
+
+async def test_a_missing_order_is_found_from_its_customer_and_sent_again(
+    window: Open, lost: int, connection: Connection
+) -> None:
+    async with window() as page:
+        await find(page, "acme")
+        await expect(page.get_by_role("status")).to_have_text("2 shown.")
+        await page.get_by_role("link", name="Dead 1").click()
+        row = page.get_by_role("row").filter(has_text="acme/order-42")
+        for text in (str(lost), "Warehouse in Rotterdam", "hooks.warehouse.acme.example", ERROR):
+            await expect(row).to_contain_text(text)
+        await page.get_by_role("link", name="Redrive or discard").click()
+        await page.get_by_role("link", name="Redrive all").click()
+        await page.get_by_label("out of order").check()
+        await page.get_by_role("button", name="Redrive 1 job").click()
+        await expect(page.get_by_role("status")).to_contain_text("1 job was redriven")
+        await find(page, "acme/order-42")
+        await expect(row).to_contain_text("pending")
+    assert await rows(connection, "SELECT tenant FROM outbox.job WHERE status = 'dead'") == [("globex",)]
+
+
+@pytest.mark.usefixtures("lost")
+@pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
+@pytest.mark.parametrize("phone", [False, True], ids=["1,200 pixels", "phone"])
+async def test_the_lists_fit_their_window_and_break_no_word(
+    window: Open, rules: str, connection: Connection, *, phone: bool, configured: bool
+) -> None:
+    if configured:
+        await failed(connection, await job(connection, "acme", DEAD, entity_key="acme/order-42", destination="billing"))
+        await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('search', 'a.b', '{}')")
+    async with window(phone=phone, expected="409") as page:
+        if not phone:
+            await page.set_viewport_size({"width": 1200, "height": 800})
+        for path in ("jobs", "jobs?status=dead", "dead?tenant=acme", "jobs?q=nobody"):
+            await page.goto(f"/admin/{path}")
+            assert (path, await page.evaluate(OVERHANG), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
+            if configured and not phone:
+                assert (path, await violations(page, rules)) == (path, [])
