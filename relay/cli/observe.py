@@ -27,7 +27,7 @@ from relay.operator.tail import tail as follow
 @json_option
 @async_command
 async def status(context: click.Context, *, destination: str | None, as_json: bool) -> None:
-    """Show the number of jobs in each state by destination, and the live replicas.
+    """Show the number of jobs in each state by destination, a line about all endpoints, and the live replicas.
 
     With DESTINATION, show only this one, and its URL, limits and retry policy as configured on this machine.
 

@@ -2,9 +2,12 @@
 
 from relay.cli.output import capped, table
 from relay.model.discard import DISCARD_REASONS
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.operator.configured import Configured, DestinationView
+from relay.operator.endpoint_summary import EndpointSummary
 from relay.operator.status import DestinationStatus, Status, WaitingLane
 from relay.operator.traffic import Traffic
+from relay.rules import census
 from relay.rules.fingerprints import described
 from relay.rules.text import by_name, counted, escaped
 from relay.rules.times import duration, instant
@@ -17,15 +20,20 @@ def status_text(status: Status) -> str:
     head = ("DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED BY DEAD", "DONE/S", "")
     lines = table([head, *(_status_row(each, status.cap) for each in status.destinations)])
     if not status.destinations:
-        lines = ["no destination is registered: `relay sync` registers the configured ones"]
+        lines = [] if status.endpoints else ["no destination is registered: `relay sync` registers the configured ones"]
+    if status.endpoints:
+        lines += [*([""] if lines else []), *_endpoint_lines(status.endpoints)]
     errors = [
         (each.name, each.condition.error) for each in status.destinations if each.condition and each.condition.error
     ]
     if errors:
         rows = [(name, instant(e.at), e.trace_id or "-", escaped(f"{e.error_class}: {e.detail}")) for name, e in errors]
         lines += ["", *table([("LAST ERROR", "AT", "TRACE", "ERROR"), *rows])]
-    if any(each.last_hour for each in status.destinations):
-        lines += ["", *table([_TRAFFIC, *(_traffic_row(each) for each in status.destinations if each.last_hour)])]
+    attempts = [_traffic_row(each.name, each) for each in status.destinations if each.last_hour]
+    if status.endpoints and status.endpoints.last_hour:
+        attempts.append(_traffic_row(ALL_ENDPOINTS, status.endpoints))
+    if attempts:
+        lines += ["", *table([_TRAFFIC, *attempts])]
     if ruled := [each for each in status.destinations if each.discarded_last_hour]:
         lines += [
             "",
@@ -38,12 +46,17 @@ def status_text(status: Status) -> str:
         unrouted = counted(status.unrouted, "unrouted job", cap=status.cap)
         lines.append(f"{unrouted}: inserted when no destination subscribed to the topic")
     lines += [escaped(f"{d.name}: {described(d.disagreement)}") for d in status.destinations if d.disagreement]
-    if status.endpoints_enabled:
-        lines.append("endpoints: enabled, and not counted here; `relay endpoint list` finds them")
     if status.vacuum_holder:
         lines.append(escaped(status.vacuum_holder.sentence))
     replicas = [f"{escaped(each.name)} ({each.version}, {duration(each.connected_s)})" for each in status.replicas]
     return "\n".join([*lines, f"replicas: {', '.join(replicas) or 'none connected'}"])
+
+
+def _endpoint_lines(endpoints: EndpointSummary) -> list[str]:
+    lines = [census.line(endpoints.counts), *filter(None, [endpoints.outage])]
+    if endpoints.counts.failing:
+        lines.append("`relay endpoint list --state failing` shows whose endpoints fail, since when, and why")
+    return lines
 
 
 def destination_text(view: DestinationView, cap: int) -> str:
@@ -98,8 +111,8 @@ def _traffic_text(traffic: Traffic | None) -> str:
     return f"{counted(traffic.attempts, 'attempt')}: {success} successful, median {median}, 99 % within {slowest}"
 
 
-def _traffic_row(each: DestinationStatus) -> tuple[str, ...]:
-    return (each.name, *_traffic_cells(each.last_5_min), *_traffic_cells(each.last_hour))
+def _traffic_row(name: str, each: DestinationStatus | EndpointSummary) -> tuple[str, ...]:
+    return (name, *_traffic_cells(each.last_5_min), *_traffic_cells(each.last_hour))
 
 
 def _traffic_cells(traffic: Traffic | None) -> tuple[str, ...]:

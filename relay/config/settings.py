@@ -1,6 +1,7 @@
 """All settings as one frozen tree, without the destinations that are skipped because they are invalid."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Self
 
 from pydantic import Field, PrivateAttr, model_validator
@@ -155,6 +156,12 @@ class Settings(BaseSettings):
         if problems:
             raise self._origin.error(problems)
         return policy
+
+    def endpoints_for_reading(self) -> EndpointPolicy | None:
+        """Like `resolved_endpoints`, but if a key or file cannot be used, return the section without any key."""
+        problems: list[KeyProblem] = []
+        policy = resolve_endpoints(self.endpoints, problems) if self.endpoints.is_present else None
+        return replace(policy, keys=()) if policy and problems else policy
 
     def resolved_portal(self) -> PortalPolicy | None:
         """Return the section `portal` with its logo read; None if it is absent. Raises ConfigError."""

@@ -16,7 +16,9 @@ from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.database.store.rows import as_jsonb
 from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.marks import Listing, Mark
+from relay.operator.endpoint_summary import census_statement
 from relay.operator.status import (
     DestinationStatus,
     WaitingLane,
@@ -26,6 +28,7 @@ from relay.operator.status import (
     what_to_count,
 )
 from relay.operator.vacuum import vacuum_holder
+from relay.rules.census import Census
 from relay.rules.cooldown import Cooldown
 from relay.rules.marks import DEAD_ROWS
 from relay.slices import slices
@@ -43,12 +46,16 @@ BEHIND = 100
 LANES = 500
 # While nothing happens, a sample is read again after this many times `every_s`.
 _IDLE_FACTOR = 6
+# Among many endpoints some jobs always wait. That keeps no replica busy, but each minute of a chart needs a sample.
+_ENDPOINTS_FACTOR = 4
 
 
 class Sampler:
     """Reads the latest sample with each step, and takes a new one if that is `every_s` old.
 
-    If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old.
+    If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old;
+    four times if only jobs of endpoints wait.
+
     Samples are also rarer while they are slow (`relay.rules.cooldown`). While vacuum is held back, each sample leaves a
     mark, from which the next one continues.
 
@@ -100,14 +107,17 @@ class Sampler:
 
     async def step(self) -> float:
         """Reads the sample if that is due; returns the seconds until the next step."""
-        if not self._is_idle() or self.age_s >= _IDLE_FACTOR * self._every_s():
+        if self.age_s >= self._rest_factor() * self._every_s():
             await self._sample()
         return self._every_s() * self._rng.uniform(0.8, 1.2)
 
-    def _is_idle(self) -> bool:
-        """Whether there is a sample, no job waits, and none was settled since."""
+    def _rest_factor(self) -> int:
+        """At how many times `every_s` the sample is read again; 0 unless there is one and no job was settled since."""
         usable = self.schema is not None and self.schema.usable and bool(self.gauges)
-        return usable and self._tally.settled_s < self._taken_s and not _backlog(self.gauges)
+        waiting = _backlog(self.gauges).keys()
+        if not usable or self._tally.settled_s >= self._taken_s or waiting - {ALL_ENDPOINTS}:
+            return 0
+        return _ENDPOINTS_FACTOR if waiting else _IDLE_FACTOR
 
     async def _sample(self) -> None:
         """Reads the sample, the database's clock and its schema version."""
@@ -140,7 +150,9 @@ class Sampler:
         [vacuum] = await transaction.fetch("vacuum", {})
         held_back = vacuum.lasting and vacuum.dead_rows >= DEAD_ROWS
         mark, listing = await self._marker.move(transaction, last) if held_back else (None, None)
-        return [*await _of_jobs(transaction, listing), *_of_vacuum(vacuum, marked=held_back)], mark
+        [endpoints] = await transaction.fetch(*census_statement(CAP))
+        of_jobs = await _of_jobs(transaction, listing)
+        return [*of_jobs, *_of_endpoints(endpoints.into(Census)), *_of_vacuum(vacuum, marked=held_back)], mark
 
     def _report_clock(self) -> None:
         """Logs once when this machine's clock and the database's differ, and once when they agree again."""
@@ -179,6 +191,17 @@ async def _of_jobs(transaction: Transaction, listing: Listing | None) -> list[Ga
     ]
 
 
+def _of_endpoints(census: Census) -> list[Gauge]:
+    states = {"active": census.healthy, "failing": census.failing, "paused": census.paused, "disabled": census.disabled}
+    return [
+        *(Gauge("relay.endpoints", "", state, endpoints) for state, endpoints in states.items()),
+        Gauge("relay.endpoint.backlog", "", "", census.waiting),
+        Gauge("relay.endpoint.dead_letters", "", "", census.dead),
+        Gauge("relay.tenants.failing", "", "", census.failing_tenants),
+        Gauge("relay.tenants.newly_failing", "", "", census.newly_failing_tenants),
+    ]
+
+
 def _of_vacuum(vacuum: Row, *, marked: bool) -> list[Gauge]:
     holder = vacuum_holder(vacuum, marked=marked)
     return [
@@ -196,11 +219,13 @@ def _backlog(gauges: Sequence[Gauge]) -> dict[str, Counter[str]]:
         "relay.backlog.later": "backlog",
         "relay.backlog.blocked": "backlog",
         "relay.dead.letters": "dead",
+        "relay.endpoint.backlog": "backlog",
+        "relay.endpoint.dead_letters": "dead",
     }
     found: dict[str, Counter[str]] = {}
     for each in gauges:
-        if each.name in columns:
-            found.setdefault(each.destination, Counter())[columns[each.name]] += int(each.value)
+        if each.name in columns and each.value:
+            found.setdefault(each.destination or ALL_ENDPOINTS, Counter())[columns[each.name]] += int(each.value)
     return found
 
 

@@ -6,6 +6,7 @@ from itertools import zip_longest
 from relay.database.connection.pool import Transaction
 from relay.database.store.rows import as_jsonb
 from relay.model.discard import DISCARD_REASONS
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.slices import slices
 from relay.telemetry.tally import Counts, Tally
 
@@ -14,7 +15,7 @@ _COUNTS = ("delivered", "failed", *DISCARD_REASONS)
 
 
 class TrafficWriter:
-    """Adds the counts of `tally` to outbox.traffic."""
+    """Adds the counts of `tally` to outbox.traffic. All endpoints share the rows of ALL_ENDPOINTS."""
 
     def __init__(self, tally: Tally) -> None:
         self._tally = tally
@@ -25,8 +26,9 @@ class TrafficWriter:
         """Adds the counts since the last call, and the `backlog` of each destination. Writes nothing if all are 0."""
         rows: dict[str, dict[str, object]] = {name: dict(waiting) for name, waiting in backlog.items()}
         changed: dict[str, list[int]] = {}
-        async for some in slices(self._tally.of):
-            counts = {name: _counted(self._tally.of[name]) for name in some}
+        of = {**self._tally.of, ALL_ENDPOINTS: self._tally.endpoints}
+        async for some in slices(of):
+            counts = {name: _counted(of[name]) for name in some}
             for name, now in counts.items():
                 if now != self._written.get(name) and any(now):
                     new = [now - then for now, then in zip_longest(now, self._written.get(name, ()), fillvalue=0)]
@@ -39,4 +41,5 @@ class TrafficWriter:
 
 
 def _counted(each: Counts) -> list[int]:
-    return [each.delivered, sum(each.failed.values()), *each.discarded.values(), *each.attempt_s.counts]
+    discarded = (each.discarded[reason] for reason in DISCARD_REASONS)
+    return [each.delivered, sum(each.failed.values()), *discarded, *each.attempt_s.counts]

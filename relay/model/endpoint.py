@@ -8,7 +8,7 @@ from relay.model.destination import Destination, Revealed, Signature
 #: The start of every endpoint's name. No configured destination can have a dot in its name.
 PREFIX = "ep."
 NAME_LENGTH = len(PREFIX) + 20
-#: As the destination of a list: every endpoint.
+#: As the destination of a list, a report or outbox.traffic: every endpoint.
 ALL_ENDPOINTS = f"{PREFIX}*"
 #: The `endpoint_version` of a job that has another tenant than its endpoint, or a topic outside the catalogue.
 FORBIDDEN = 0

@@ -30,6 +30,11 @@ from relay.rules.text import counted
 _DIFFERENCE = "schema difference"
 _GRANT = "grant the role outbox_relay to this user"
 _RESTORE = "its role outbox_relay has lost these grants: run `relay migrate`, which restores them"
+_RESTORE_READER = "its role outbox_reader has lost a grant: have the owner of the schema run `relay migrate`"
+_READER = (
+    "this user has the role outbox_reader, which is for commands that change nothing, and cannot run a replica: to "
+    "check a deployment, run `relay check` with the database.dsn of its replicas"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +64,7 @@ async def check(path: Path | None, *, compare_schema: bool = False) -> AsyncIter
         settings.resolved_endpoints()
         settings.resolved_portal()
         Sender().read(destinations)
-        yield Finding(
-            "configuration", "ok", f"{counted(len(destinations), 'destination')}; {_timeouts(settings, destinations)}"
-        )
+        yield Finding("configuration", "ok", f"{_served(settings, destinations)}; {_timeouts(settings, destinations)}")
     except ConfigError as error:
         for line in str(error).splitlines():
             yield Finding("configuration", "fault", line)
@@ -138,8 +141,18 @@ def _notes(each: Destination) -> Iterator[Finding]:
             yield Finding("limits", "ok", text)
 
 
+def _served(settings: Settings, destinations: tuple[Destination, ...]) -> str:
+    configured = counted(len(destinations), "destination")
+    if not settings.endpoints.is_present:
+        return configured
+    return f"{configured} and the endpoints of tenants" if destinations else "only the endpoints of tenants"
+
+
 def _timeouts(settings: Settings, destinations: tuple[Destination, ...]) -> str:
-    longest_s = max((d.deadline_s for d in destinations), default=settings.defaults.deadline_s)
+    deadlines_s = [each.deadline_s for each in destinations]
+    if settings.endpoints.is_present:
+        deadlines_s.append(settings.endpoints.deadline_s)
+    longest_s = max(deadlines_s, default=settings.defaults.deadline_s)
     replica = settings.replica
     return (
         f"longest deadline {longest_s:g} s < drain {replica.drain_s:g} s < grace {replica.termination_grace_s:g} s, "
@@ -155,18 +168,15 @@ async def _connected(
         if compare_schema:
             for finding in await _differences(database):
                 yield finding
-        registry = Destinations(database)
         async with database.transaction() as transaction:
             found = await catalog_problems(transaction)
         for each in found:
             yield _problem(each)
         if any(each.stops for each in found):
             return
-        missing, in_role = await missing_privileges(database)
-        if missing:
-            yield Finding(
-                "privileges", "fault", f"this user lacks {'; '.join(missing)}: {_RESTORE if in_role else _GRANT}"
-            )
+        if missing := await missing_privileges(database):
+            for finding in await _unprivileged(database, settings, destinations, missing):
+                yield finding
             return
         yield Finding("privileges", "ok", "this user has every privilege that a replica needs")
         yield _clocks(await clock.offset_s(database))
@@ -177,17 +187,37 @@ async def _connected(
             yield _problem(each)
         if not found and not in_rows:
             yield Finding("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
-        registered, names = await registry.registered(), settings.destination_names()
-        yield _registry(registered, destinations, names)
-        for finding in _unserved(registered, await registry.served(), names):
+        for finding in await _in_use(database, settings, destinations):
             yield finding
-        unfinished = [_unfinished(each) for each in await all_backfills(database) if not each.ended]
-        ignored = await registry.ignored_rules(destinations)
-        outdated = [Finding("replicas", "warning", ignored)] if ignored else []
-        outdated += await _disagreements(database)
-        of_settings = [*await _endpoints(database, settings), *await _two_phase(database, settings)]
-        for finding in (*unfinished, *outdated, *of_settings):
-            yield finding
+
+
+async def _unprivileged(
+    database: Database, settings: Settings, destinations: tuple[Destination, ...], missing: Sequence[str]
+) -> list[Finding]:
+    """A reader is meant to lack these privileges, and gets the checks that only read."""
+    [[roles]] = await database.transact(("memberships", {}))
+    if roles.reader and not roles.relay:
+        return [Finding("privileges", "fault", _READER), *await _in_use(database, settings, destinations)]
+    advice = _RESTORE if roles.relay else _GRANT
+    return [Finding("privileges", "fault", f"this user lacks {'; '.join(missing)}: {advice}")]
+
+
+async def _in_use(database: Database, settings: Settings, destinations: tuple[Destination, ...]) -> list[Finding]:
+    """Compares the configuration with the registry and the running replicas."""
+    registry = Destinations(database)
+    registered, names = await registry.registered(), settings.destination_names()
+    ignored = await registry.ignored_rules(destinations)
+    tenants = await checkup.of_deliveries(database) if settings.endpoints.is_present else []
+    return [
+        _registry(registered, destinations, names),
+        *_unserved(registered, await registry.served(), names, endpoints=settings.endpoints.is_present),
+        *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
+        *([Finding("replicas", "warning", ignored)] if ignored else []),
+        *await _disagreements(database),
+        *await _endpoints(database, settings),
+        *(Finding("tenants", level, sentence) for level, sentence in tenants),
+        *await _two_phase(database, settings),
+    ]
 
 
 async def _two_phase(database: Database, settings: Settings) -> list[Finding]:
@@ -221,13 +251,15 @@ async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:
     ):
         for each in await catalog_problems(transaction):
             yield _problem(each)
-    yield Finding("privileges", "fault", f"{refusal}: {_GRANT}")
+        [roles] = await transaction.fetch("memberships", {})
+    advice = _RESTORE_READER if roles.reader and not roles.relay else _GRANT
+    yield Finding("privileges", "fault", f"{refusal}: {advice}")
 
 
-async def missing_privileges(database: Database) -> tuple[list[str], bool]:
-    """Returns the privileges that the connected role lacks, and whether it is a member of outbox_relay."""
+async def missing_privileges(database: Database) -> list[str]:
+    """Returns the privileges that a replica needs and the connected role lacks."""
     [found] = await database.transact(("privileges", {}))
-    return [row.what for row in found], any(row.in_role for row in found)
+    return [row.what for row in found]
 
 
 def _clocks(offset_s: float) -> Finding:
@@ -275,7 +307,7 @@ def _registry(
 
 
 def _unserved(
-    registered: Sequence[RegisteredDestination], served: set[str] | None, configured: frozenset[str]
+    registered: Sequence[RegisteredDestination], served: set[str] | None, configured: frozenset[str], *, endpoints: bool
 ) -> Iterator[Finding]:
     """The registered destinations that no live replica has; `served` is None if no replica is live.
 
@@ -284,7 +316,7 @@ def _unserved(
     """
     active = [each for each in registered if not each.retired]
     if served is None:
-        if active:
+        if active or endpoints:
             yield Finding("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
         return
     for each in active:

@@ -14,6 +14,7 @@ from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.endpoint import PREFIX, is_endpoint
 from relay.operator.audit import Operation
 from relay.operator.backfill_state import being_backfilled
+from relay.operator.endpoint_rows import endpoint_rows
 from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
 from relay.rules.endpoint_why import EndpointCondition
@@ -163,9 +164,8 @@ class Jobs:
         return cancelled[0].into(Cancelled)
 
     async def _endpoint(self, job: JobState) -> EndpointCondition | None:
-        which = {"tenant": job.tenant, "name": job.destination, "cap": 0}
-        [found] = await self._database.transact(("tenant_endpoints", which))
-        return found[0].into(EndpointCondition) if found else None
+        found = await endpoint_rows(self._database, job.tenant, job.destination, cap=0)
+        return found[0].condition if found else None
 
     async def _states(self, ids: Sequence[int]) -> list[JobState]:
         found, attempts, deliveries, disabled = await self._database.transact(

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from relay.config.portal import checked_return_url
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
 from relay.database.store.rows import as_jsonb
 from relay.errors import InvalidFieldError
 from relay.model.portal import THEMES, Look, PortalPolicy
@@ -86,18 +87,25 @@ class PortalSessions:
             return_url = None if return_url is None else checked_return_url(return_url)
         except ValueError as error:
             raise InvalidFieldError("return_url", str(error)) from None
+        actor = f"{by} (portal)" if by else "portal"
+        session = {"tenant": tenant, "read_only": read_only, "actor": actor, "label": label, "return_url": return_url}
+        return await self._link(session, look=Look(theme, hide_header).text)
+
+    async def link_for_operator(self, tenant: str, endpoint: str, *, actor: str, why: str | None) -> PortalLink:
+        """Returns a read-only link for an operator, who came from the page of `endpoint`. Raises InvalidFieldError.
+
+        A read-only session changes nothing, and so leaves no other trace in the audit log.
+        """
+        check_text(why=why)
+        detail = as_jsonb({"tenant": tenant, "read_only": True} | ({"why": why} if why else {}))
+        operation = {"actor": actor, "verb": "portal open", "job_id": None, "destination": endpoint, "detail": detail}
+        session = {"tenant": tenant, "read_only": True, "actor": actor, "label": None, "return_url": None}
+        return await self._link(session, ("operation", operation))
+
+    async def _link(self, session: Parameters, *also: tuple[str, Parameters], look: str = "") -> PortalLink:
         token = self._keys.token()
-        parameters = {
-            "link_hash": _hash(token),
-            "tenant": tenant,
-            "read_only": read_only,
-            "actor": f"{by} (portal)" if by else "portal",
-            "label": label,
-            "return_url": return_url,
-            "link_s": self._policy.link_s,
-        }
-        [[stored]] = await self._database.transact(("portal_link", parameters))
-        look = Look(theme, hide_header).text
+        parameters = {**session, "link_hash": _hash(token), "link_s": self._policy.link_s}
+        [stored], *_ = await self._database.transact(("portal_link", parameters), *also)
         query = f"?look={look}" if look else ""
         # Browsers send a fragment to no server, so the token is in no access log and in no Referer.
         return PortalLink(f"{self._policy.url}/open{query}#{token}", stored.expires_at)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.store.bisect import bisect
 from relay.errors import RelayError, StoppedError
-from relay.model.endpoint import PREFIX, is_endpoint
+from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.backfill_state import Backfill
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
@@ -41,7 +41,7 @@ class Routed:
 
     def add(self, topic: str, destinations: Sequence[str]) -> None:
         """Counts one job that these destinations get. All endpoints count as one, `ep.*`."""
-        destinations = [f"{PREFIX}*" if is_endpoint(name) else name for name in destinations]
+        destinations = [ALL_ENDPOINTS if is_endpoint(name) else name for name in destinations]
         self.routed += bool(destinations)
         self.unrouted += not destinations
         for name in destinations:

@@ -11,6 +11,7 @@ from relay.database.store import marks
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.fleet import Disagreement
 from relay.model.marks import Listing
+from relay.operator.endpoint_summary import EndpointSummary, summary
 from relay.operator.traffic import Traffic, discarded, recent
 from relay.operator.vacuum import VacuumHolder, vacuum_holder
 from relay.rules import unfinished
@@ -98,7 +99,8 @@ class Status:
     """Everything that `relay status` shows. Counts stop at `cap`.
 
     `lanes` are those with the oldest holders, among a sample from each destination. `vacuum_holder` is None unless
-    somebody holds back vacuum. The jobs of endpoints are not counted, even if `endpoints_enabled` is set.
+    somebody holds back vacuum. `destinations` and `lanes` leave the endpoints out. `endpoints` has them all together,
+    and is None if they are not enabled and none exists.
     """
 
     cap: int
@@ -108,6 +110,7 @@ class Status:
     replicas: list[LiveReplica]
     vacuum_holder: VacuumHolder | None
     endpoints_enabled: bool = False
+    endpoints: EndpointSummary | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +152,8 @@ async def status(database: Database, registered: int) -> Status:
     names = [each.name for each in destinations]
     parameters = {**lanes_to_read(names, listing, LANES_WALKED), "show": LANES_SHOWN, "cap": cap, "retired": True}
     [lanes] = await database.transact(("lanes", parameters))
+    enabled = any(row.enabled for row in setting)
+    endpoints = await summary(database, traffic) if setting else None
     return Status(
         cap=cap,
         destinations=destinations,
@@ -156,7 +161,8 @@ async def status(database: Database, registered: int) -> Status:
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
         vacuum_holder=vacuum_holder(vacuum, marked=mark is not None),
-        endpoints_enabled=any(row.enabled for row in setting),
+        endpoints_enabled=enabled,
+        endpoints=endpoints if endpoints and (enabled or endpoints.counts.total) else None,
     )
 
 

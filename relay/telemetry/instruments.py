@@ -2,8 +2,8 @@
 
 docs/reference/metrics.md lists them.
 
-Labels are destinations, error classes, loops, outcomes, reasons and the version, and never an id, a key, a URL, an
-endpoint or a tenant.
+Labels are destinations, error classes, loops, outcomes, reasons, states and the version, and never an id, a key, a URL,
+an endpoint or a tenant.
 """
 
 import operator
@@ -256,7 +256,7 @@ INSTRUMENTS = (
         name="relay.endpoint.jobs",
         unit="{job}",
         labels=("outcome",),
-        meaning="Jobs of all endpoints that were delivered, dead or discarded. No other metric counts them.",
+        meaning="Jobs of all endpoints that were delivered, dead or discarded.",
         values=_endpoint_jobs,
     ),
     Instrument(
@@ -378,6 +378,11 @@ INSTRUMENTS = (
     _sampled("relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."),
     _sampled("relay.jobs.unrouted", "{job}", (), "Jobs with a topic that no destination subscribes to."),
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),
+    _sampled("relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."),
+    _sampled("relay.endpoint.backlog", "{job}", (), "Pending and blocked jobs of all endpoints."),
+    _sampled("relay.endpoint.dead_letters", "{job}", (), "Dead letters of all endpoints."),
+    _sampled("relay.tenants.failing", "{tenant}", (), "Tenants with a failing endpoint."),
+    _sampled("relay.tenants.newly_failing", "{tenant}", (), "Tenants with one that began to fail in the last hour."),
     _sampled("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),
     _sampled("relay.vacuum.horizon", "{transaction}", (), "Transactions since the oldest one that holds back vacuum."),
     _sampled("relay.vacuum.holder", "{row}", ("holder",), "Dead rows of the job table, by who holds back vacuum."),

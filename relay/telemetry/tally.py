@@ -37,6 +37,11 @@ class Gauge(NamedTuple):
         """The label of `relay.vacuum.holder`. It is stored as `reason`, since older replicas read only four fields."""
         return self.reason
 
+    @property
+    def state(self) -> str:
+        """The label of `relay.endpoints`, which is stored likewise."""
+        return self.reason
+
 
 class Buckets:
     """A histogram since the start: the number of values between two bounds, and the sum of all values."""

@@ -72,12 +72,29 @@ groups:
           summary: Events of the relay could not be written, so their subscribers do not get them
 
       - alert: RelayEndpointsUnusable
-        # The only alert about endpoints: its cause is the operator's configuration, never a customer's outage.
+        # Its cause is the operator's configuration, never a customer's outage.
         expr: sum by (namespace, job) (increase(relay_endpoint_unusable_total[15m])) > 0
         labels:
           severity: warning
         annotations:
           summary: A replica cannot use endpoints of tenants, most often for lack of their key; their jobs wait
+
+      - alert: RelayEndpointsFailing
+        # Either most active endpoints fail, or more tenants begin to fail than jobs are delivered: an endpoint that gets
+        # no job cannot fail, and most may get none for hours. Fewer than five tenants can fail together by chance.
+        expr: |
+          max by (namespace, job) (relay_tenants_failing) >= 5
+            and on (namespace, job)
+              max by (namespace, job) (relay_endpoints{state="failing"}) > max by (namespace, job) (relay_endpoints{state="active"})
+          or max by (namespace, job) (relay_tenants_newly_failing) >= 5
+            and on (namespace, job)
+              max by (namespace, job) (relay_tenants_newly_failing)
+                > 3600 * sum by (namespace, job) (rate(relay_endpoint_jobs_total{outcome="delivered"}[5m]))
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: The endpoints of {{ $value }} tenants fail at once, which points at the network of the replicas
 
       - alert: RelayVacuumHeldBack
         # The dead rows come first: recurring entities can fall behind within minutes. The last part is for a sample

@@ -62,7 +62,7 @@ async def jobs(
     """
     wanted = history.JobFilter(name, since=since, until=None, **filters)
     found, cursor = list[history.EndpointJob](), None
-    async with of_endpoint(context, name) as scope:
+    async with of_endpoint(context, name, needs_keys=False) as scope:
         while True:
             page = await history.list_jobs(scope, wanted, most=min(history.MOST, limit - len(found)), cursor=cursor)
             found, cursor = found + page.jobs, page.cursor

@@ -113,12 +113,15 @@ async def list_(
 ) -> None:
     """List endpoints by tenant: all, or those whose tenant, origin or name contains TEXT.
 
+    Each has its waiting and dead jobs and, if it fails, since when and the last error. `--state failing` lists every
+    endpoint whose last attempt has failed, also one that was paused or disabled afterwards.
+
     \b
     Example: relay endpoint list --tenant acme
     Example: relay endpoint list --state failing
     """
     found, cursor = list[oversight.FoundEndpoint](), None
-    async with opened(context) as (database, _):
+    async with opened(context, needs_keys=False) as (database, _):
         while True:
             most = limit - len(found)
             page = await oversight.find(database, sought, tenant=tenant, condition=state, most=most, cursor=cursor)
@@ -142,7 +145,7 @@ async def show(context: click.Context, *, name: str, with_url: bool, as_json: bo
     \b
     Example: relay endpoint show ep.3f9c0a51d2e47b8816aa
     """
-    async with of_endpoint(context, name) as scope:
+    async with of_endpoint(context, name, needs_keys=with_url) as scope:
         _print(await viewing.show(scope, name, with_url=with_url), as_json=as_json)
 
 

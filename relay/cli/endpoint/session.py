@@ -38,10 +38,10 @@ secret_option = click.option(
 
 
 @contextlib.asynccontextmanager
-async def opened(context: click.Context) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
-    """Opens the database. Raises ConfigError without the section `endpoints`."""
+async def opened(context: click.Context, *, needs_keys: bool = True) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
+    """Opens the database. Raises ConfigError without the section `endpoints`, or without its keys if it needs them."""
     settings = load_settings(context)
-    policy = settings.resolved_endpoints()
+    policy = settings.resolved_endpoints() if needs_keys else settings.endpoints_for_reading()
     if policy is None:
         raise ConfigError("endpoints: this section is missing; docs/produce/endpoints.md shows how to add it")
     async with open_database(settings) as database:
@@ -59,8 +59,8 @@ async def of_tenant(
 
 @contextlib.asynccontextmanager
 async def of_endpoint(
-    context: click.Context, name: str, by: str | None = None, why: str | None = None
+    context: click.Context, name: str, by: str | None = None, why: str | None = None, *, needs_keys: bool = True
 ) -> AsyncIterator[Scope]:
     """Opens the database for the tenant that owns an endpoint. Raises NotFoundError."""
-    async with opened(context) as (database, policy):
+    async with opened(context, needs_keys=needs_keys) as (database, policy):
         yield Scope(database, policy, await tenant_of(database, name), by or actor(), why)

@@ -21,6 +21,10 @@ if TYPE_CHECKING:
 def endpoint_text(endpoint: Endpoint) -> str:
     """Why the endpoint's deliveries wait, and its settings."""
     missed = endpoint.missed_from and f"{instant(endpoint.missed_from)} to {instant(endpoint.missed_until)}"
+    failing = endpoint.state == "active" and endpoint.failing_since
+    state = (
+        f"failing since {instant(failing)}" if failing else f"{endpoint.state} since {instant(endpoint.state_since)}"
+    )
     facts = [
         ("tenant", endpoint.tenant),
         ("url", endpoint.url),
@@ -30,7 +34,8 @@ def endpoint_text(endpoint: Endpoint) -> str:
         ("topics", ", ".join(endpoint.topics)),
         ("filter", endpoint.filter_text),
         ("on_dead", endpoint.on_dead),
-        ("state", f"{endpoint.state} since {instant(endpoint.state_since)}"),
+        ("state", state),
+        ("last error", endpoint.failing_why),
         ("got no jobs", missed),
         ("waiting", capped(endpoint.waiting, COUNT_CAP)),
         ("dead", capped(endpoint.dead, COUNT_CAP)),
@@ -47,14 +52,17 @@ def found_text(endpoints: Sequence[FoundEndpoint]) -> str:
         (
             each.name,
             escaped(each.tenant),
-            each.state,
+            each.condition,
             instant(each.failing_since) if each.failing_since else "-",
+            capped(each.waiting, each.cap),
+            capped(each.dead, each.cap),
             escaped(each.origin),
             escaped(", ".join(each.topics)),
+            escaped(each.failing_why or "-"),
         )
         for each in endpoints
     ]
-    head = ("NAME", "TENANT", "STATE", "FAILING SINCE", "ORIGIN", "TOPICS")
+    head = ("NAME", "TENANT", "STATE", "FAILING SINCE", "WAITING", "DEAD", "ORIGIN", "TOPICS", "LAST ERROR")
     return "\n".join(table([head, *rows])) if rows else "no endpoint matches"
 
 

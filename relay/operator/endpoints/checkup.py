@@ -1,4 +1,4 @@
-"""The part of `relay check` that compares the section `endpoints` with the database."""
+"""The part of `relay check` that compares the section `endpoints` with the database, and counts the endpoints."""
 
 from collections.abc import Sequence
 from typing import Literal
@@ -7,7 +7,10 @@ from relay.config.keyring import Keyring
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.endpoint import EndpointPolicy
+from relay.operator.endpoint_summary import summary
 from relay.operator.endpoints import catalogue
+from relay.operator.traffic import recent
+from relay.rules.census import line
 from relay.rules.text import counted
 
 Verdict = tuple[Literal["ok", "warning", "fault"], str]
@@ -29,6 +32,14 @@ async def with_section(database: Database, policy: EndpointPolicy, *, generation
     """Returns a verdict on the catalogue, and one on the keys."""
     setting, keys = await database.transact(("endpoint_setting", {}), ("endpoint_keys", {}))
     return [await _catalogue(database, policy, setting, generation), _keys(keys, Keyring(policy.keys).ids)]
+
+
+async def of_deliveries(database: Database) -> list[Verdict]:
+    """Counts the endpoints. An outage is a warning, since a fault would stop the deployment that ends it."""
+    [attempts] = await database.transact(("traffic_recent", {}))
+    found = await summary(database, recent(attempts))
+    counts: Verdict = ("ok", line(found.counts))
+    return [counts, ("warning", found.outage)] if found.outage else [counts]
 
 
 async def _catalogue(database: Database, policy: EndpointPolicy, setting: Sequence[Row], generation: int) -> Verdict:

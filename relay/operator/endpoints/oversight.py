@@ -1,15 +1,18 @@
 """What only the operator can do: search all tenants, and disable an endpoint so that its tenant cannot enable it."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
 from relay.database.connection.pool import Database
+from relay.database.row import Row
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.endpoint import EndpointState
 from relay.operator.endpoints import viewing
 from relay.operator.endpoints.scope import Scope, check_text, is_name
 from relay.operator.endpoints.viewing import Endpoint
+from relay.operator.status import share
 
 #: What a search can ask for: a state, or `failing` for an endpoint whose last attempt has failed.
 CONDITIONS = ("active", "paused", "disabled", "failing")
@@ -17,11 +20,18 @@ CONDITIONS = ("active", "paused", "disabled", "failing")
 WIDTH = 20_000
 # The upper bound of `endpoints.max_per_tenant`.
 _MOST_OF_TENANT = 100
+# The cap of the counts of jobs: for all endpoints of a page together, and the minimum for one.
+_COUNTED = 4_000
+_COUNTED_OF_EACH = 20
 
 
 @dataclass(frozen=True, slots=True)
 class FoundEndpoint:
-    """An endpoint in the result of a search. It contains no credential."""
+    """An endpoint in the result of a search. It contains no credential.
+
+    `condition` is its state, or `failing` if it is active and its last attempt has failed with `failing_why`.
+    `waiting` and `dead` count its jobs; a count of `cap` means "or more".
+    """
 
     name: str
     tenant: str
@@ -29,6 +39,11 @@ class FoundEndpoint:
     topics: list[str]
     state: EndpointState
     failing_since: datetime | None
+    failing_why: str | None
+    condition: Literal["active", "failing", "paused", "disabled"]
+    waiting: int
+    dead: int
+    cap: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +60,14 @@ async def find(
     *,
     tenant: str | None = None,
     condition: str | None = None,
+    exact: bool = False,
     most: int = 100,
     cursor: str | None = None,
 ) -> FoundEndpoints:
     """Returns the endpoints whose tenant, origin or name contains `text`, in upper or lower case.
 
-    With `tenant` it reads only the endpoints of that tenant. Raises InvalidFieldError.
+    With `tenant` it reads only the endpoints of that tenant. If `exact`, `condition` is compared only with the field of
+    that name, so that each endpoint has one, as in the overview's counts. Raises InvalidFieldError.
     """
     check_text(text=text, tenant=tenant, cursor=cursor)
     if condition is not None and condition not in CONDITIONS:
@@ -60,11 +77,22 @@ async def find(
         raise InvalidFieldError("cursor", "expected the cursor of the previous response")
     width = WIDTH if tenant is None else _MOST_OF_TENANT
     scan = {"after_tenant": after_tenant, "after_slot": int(slot), "width": width, "most": most + 1, "tenant": tenant}
-    [rows] = await database.transact(("endpoint_search", {"text": text, "condition": condition, **scan}))
+    [rows] = await database.transact(
+        ("endpoint_search", {"text": text, "condition": condition, "exact": exact, **scan})
+    )
     page = rows[:most]
     more = len(rows) > most or (tenant is None and page and page[-1].is_last)
-    found = [row.into(FoundEndpoint) for row in page if row.matches]
+    found = await _with_backlogs(database, [row for row in page if row.matches])
     return FoundEndpoints(found, f"{page[-1].slot}:{page[-1].tenant}" if more else None)
+
+
+async def _with_backlogs(database: Database, rows: Sequence[Row]) -> list[FoundEndpoint]:
+    if not rows:
+        return []
+    cap = min(viewing.COUNT_CAP, share(_COUNTED, len(rows), least=_COUNTED_OF_EACH))
+    [counts] = await database.transact(("endpoint_backlogs", {"names": [row.name for row in rows], "cap": cap}))
+    jobs = {each.name: each for each in counts}
+    return [row.into(FoundEndpoint, waiting=jobs[row.name].waiting, dead=jobs[row.name].dead, cap=cap) for row in rows]
 
 
 async def tenant_of(database: Database, name: str) -> str:

@@ -3,16 +3,16 @@
 import contextlib
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import partial
 from typing import Any, Literal, TypeVar
 
 from relay.config.endpoint_input import checked_filter, shown_filter
-from relay.database.row import Row
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.endpoint import Credentials, EndpointState
+from relay.operator.endpoint_rows import EndpointRow, endpoint_rows
 from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
 from relay.rules import endpoint_why
-from relay.rules.endpoint_why import EndpointCondition
 from relay.rules.json_text import read_json
 
 #: The counts of an endpoint's jobs stop here.
@@ -81,12 +81,12 @@ def withheld(endpoint: _Shown) -> _Shown:
 
 
 async def _read(scope: Scope, name: str | None, *, with_url: bool) -> list[Endpoint]:
-    statement = ("tenant_endpoints", {"tenant": scope.tenant, "name": name, "cap": COUNT_CAP})
-    [rows] = await scope.database.transact(statement)
-    if with_url and (unsealed := [row.name for row in rows if not row.sealed]):
+    read = partial(endpoint_rows, scope.database, scope.tenant, name, cap=COUNT_CAP, needs_credentials=with_url)
+    rows = await read()
+    if with_url and (unsealed := [row.public.name for row in rows if not row.condition.sealed]):
         async with scope.transaction() as transaction:
             await sealing.seal(transaction, scope.keyring, scope.policy, unsealed)
-            rows = await transaction.fetch(*statement)
+        rows = await read()
     return [_endpoint(scope, row, with_url=with_url) for row in rows]
 
 
@@ -101,15 +101,16 @@ def _filter(text: str | None) -> object:
     return read_json(text, keep_repeated=False)
 
 
-def _endpoint(scope: Scope, row: Row, *, with_url: bool) -> Endpoint:
-    condition = row.into(EndpointCondition)
+def _endpoint(scope: Scope, found: EndpointRow, *, with_url: bool) -> Endpoint:
+    row, private, condition = found.public, found.private, found.condition
     why = endpoint_why.why(condition)
     credentials: Credentials | None = None
-    if row.key_id is not None and row.key_id not in scope.keyring.ids:
+    # Support staff have no keys, and so cannot tell which ones the replicas have.
+    if scope.policy.keys and row.key_id is not None and row.key_id not in scope.keyring.ids:
         why = "the endpoint is encrypted with a key that the relay lacks; its jobs wait until the operator adds it"
-    elif with_url and row.sealed and row.ciphertext is not None:
+    elif with_url and private and private.sealed and private.ciphertext is not None:
         with contextlib.suppress(UnreadableCredentialsError):
-            credentials = scope.keyring.open(row.name, row.tenant, row.key_id, row.ciphertext)
+            credentials = scope.keyring.open(row.name, row.tenant, private.key_id, private.ciphertext)
     return row.into(
         Endpoint,
         url=credentials and credentials.url,

@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from relay.operator.configured import DestinationView
+from relay.operator.endpoint_summary import EndpointSummary
 from relay.rules.fingerprints import described
 from relay.rules.text import counted
 from relay.rules.times import duration
-from relay.web.admin.links import dead_path, jobs_path
+from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.service import Overview
 
 # Due jobs normally start within seconds.
@@ -16,7 +17,7 @@ _LATE_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A sentence about a destination, or about none. `jobs` is the path of the jobs that it counts, if any."""
+    """A sentence about a destination, or about none. `jobs` is the path of what it counts, if any."""
 
     destination: str | None
     sentence: str
@@ -26,12 +27,22 @@ class Remark:
 def attention(overview: Overview) -> list[Remark]:
     """Returns the remarks, by destination."""
     remarks = [remark for each in overview.destinations for remark in _about(each, overview.cap)]
+    if overview.endpoints:
+        remarks += _about_endpoints(overview.endpoints, replicas=len(overview.replicas))
     if overview.unrouted:
         jobs = counted(overview.unrouted, "unrouted job", cap=overview.cap)
         remarks.append(Remark(None, f"{jobs}: no destination subscribed to the topic", jobs_path(status="unrouted")))
     if overview.vacuum_holder:
         remarks.append(Remark(None, overview.vacuum_holder.sentence))
     return remarks
+
+
+def _about_endpoints(endpoints: EndpointSummary, *, replicas: int) -> Iterator[Remark]:
+    """Only what the operator has to repair, which a customer's outage is not."""
+    if endpoints.counts.total and not replicas:
+        yield Remark(None, "no replica is connected, so endpoints get nothing")
+    if endpoints.outage:
+        yield Remark(None, endpoints.outage, CENSUS_PATHS["failing"])
 
 
 def _about(each: DestinationView, cap: int) -> Iterator[Remark]:

@@ -275,7 +275,10 @@ paths:
       description: One request scans at most 20,000 endpoints. Continue until `cursor` is null.
       parameters:
         - {name: search, in: query, description: 'Part of the tenant, origin or name.', schema: {type: string}}
-        - {name: state, in: query, schema: {enum: [active, paused, disabled, failing]}}
+        - name: state
+          in: query
+          description: '`failing` finds every endpoint whose last attempt has failed, whatever its state is.'
+          schema: {enum: [active, paused, disabled, failing]}
         - *limit
         - *cursor
       returns: FoundEndpoints

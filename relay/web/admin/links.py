@@ -2,6 +2,8 @@
 
 from urllib.parse import urlencode
 
+from relay.model.endpoint import ALL_ENDPOINTS
+
 
 def jobs_path(**filters: str | None) -> str:
     """Returns the path of the jobs that match."""
@@ -16,3 +18,12 @@ def dead_path(**filters: str | None) -> str:
 def _path(page: str, filters: dict[str, str | None]) -> str:
     query = urlencode({name: value for name, value in filters.items() if value is not None})
     return f"{page}?{query}" if query else page
+
+
+#: The path for each part of the line about all endpoints.
+CENSUS_PATHS = {
+    "total": "/endpoints",
+    **{state: _path("/endpoints", {"state": state}) for state in ("failing", "paused", "disabled")},
+    "waiting": jobs_path(destination=ALL_ENDPOINTS, status="waiting"),
+    "dead": jobs_path(destination=ALL_ENDPOINTS, status="dead"),
+}

@@ -17,6 +17,7 @@ from relay.operator.bulk import Bulk
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.configured import DestinationView, configured
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position, leaves_out_endpoints
+from relay.operator.endpoint_summary import EndpointSummary
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import Cancelled, JobDetails, Jobs, without_responses
 from relay.operator.listing import SORTS, STATUS_FILTERS, JobCount, JobPage, ListedJob, count_jobs, list_jobs
@@ -67,7 +68,10 @@ OFFERED = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """A snapshot of the outbox, taken by the replica `here`. A count of `cap` means "or more"."""
+    """A snapshot of the outbox, taken by the replica `here`. A count of `cap` means "or more".
+
+    `endpoints` is null if they are not enabled and none exists. `destinations` and `lanes` leave them out.
+    """
 
     here: str
     cap: int
@@ -76,6 +80,7 @@ class Overview:
     unrouted: int
     replicas: list[LiveReplica]
     vacuum_holder: VacuumHolder | None
+    endpoints: EndpointSummary | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +128,14 @@ class AdminService:
             for each in status.destinations
         ]
         return Overview(
-            self.replica, status.cap, destinations, status.lanes, status.unrouted, status.replicas, status.vacuum_holder
+            self.replica,
+            status.cap,
+            destinations,
+            status.lanes,
+            status.unrouted,
+            status.replicas,
+            status.vacuum_holder,
+            status.endpoints,
         )
 
     async def traffic(self, period: str, destination: str | None = None) -> list[Step]:

@@ -8,11 +8,12 @@ from starlette.responses import HTMLResponse, Response
 from relay import __version__
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.dead_letters import BEHIND_CAP
+from relay.rules import census
 from relay.rules.text import by_name, counted
 from relay.web.admin import chart
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
-from relay.web.admin.links import dead_path, jobs_path
+from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.service import MOST_AT_ONCE, REACH, AdminService
 from relay.web.ui.environment import environment
 
@@ -39,6 +40,8 @@ class Templating:
             chart=chart,
             jobs_path=jobs_path,
             dead_path=dead_path,
+            census_paths=CENSUS_PATHS,
+            census_parts=census.parts,
         )
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:

@@ -25,6 +25,11 @@ class Tenants:
         return self._database
 
     @property
+    def has_portal(self) -> bool:
+        """Whether the replica has the section `portal`."""
+        return self._portal is not None
+
+    @property
     def portal(self) -> PortalSessions:
         """The links and sessions of the portal, which any process may serve."""
         keys = PortalKeys(self._required_policy().keys)

@@ -145,9 +145,8 @@ async def test_an_outdated_schema_is_a_fault(relay: Relay, connection: Connectio
         ("", "permission denied for schema outbox"),
         ("USAGE ON SCHEMA outbox", "permission denied for table migration"),
         ("USAGE ON SCHEMA outbox; SELECT ON outbox.migration", "SELECT, UPDATE and DELETE on outbox.job"),
-        ("outbox_reader", "this user lacks SELECT, UPDATE and DELETE on outbox.job; SELECT, INSERT and UPDATE on"),
     ],
-    ids=["nothing", "the schema", "the migrations", "reading"],
+    ids=["nothing", "the schema", "the migrations"],
 )
 async def test_a_user_without_the_grants_is_a_fault(
     relay: Relay, connection: Connection, database: str, grants: str, lacks: str
@@ -160,6 +159,14 @@ async def test_a_user_without_the_grants_is_a_fault(
     assert lacks in sentence
     assert sentence.endswith(": grant the role outbox_relay to this user")
     assert "registry" not in findings(result)
+
+
+async def test_a_reader_is_not_advised_a_role_that_writes(relay: Relay, connection: Connection, database: str) -> None:
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=await _user(connection, database, "outbox_reader"))
+    level, sentence = findings(result)["privileges"]
+    assert (result.code, level, "cannot run a replica" in sentence) == (1, "fault", True)
+    assert not any("outbox_relay" in sentence for _, sentence in findings(result).values())
+    assert "registry" in findings(result)
 
 
 async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connection, database: str) -> None:

@@ -198,7 +198,7 @@ async def test_an_empty_outbox(relay: Relay) -> None:
     assert (await relay("job", "list")).out == "no job matches\n"
     assert (await relay("status", "--json")).json == {
         "cap": 2_000, "destinations": [], "lanes": [], "unrouted": 0, "replicas": [], "vacuum_holder": None,
-        "endpoints_enabled": False,
+        "endpoints_enabled": False, "endpoints": None,
     }  # fmt: skip
 
 

@@ -34,7 +34,7 @@ async def test_a_relay_may_run_each_of_its_statements(replica: Connection, name:
 
 async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connection) -> None:
     async with Database(make_conninfo(database, user="schema_relay"), name="relay-test") as connections:
-        assert await missing_privileges(connections) == ([], False)
+        assert await missing_privileges(connections) == []
         await operate(Destinations(connections))
         await insert(producer, entity_key="order-1")
         await insert(producer, entity_key="order-1")

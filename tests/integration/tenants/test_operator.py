@@ -32,7 +32,7 @@ async def why(scope: Scope, job_id: int) -> str:
 
 async def test_a_configuration_with_only_endpoints_passes_the_check(installation: Installation) -> None:
     assert "the catalogue of 3 topics matches" in await said(installation, "check")
-    assert "endpoints: enabled" in await said(installation, "status")
+    assert "0 endpoints: 0 failing" in await said(installation, "status")
 
 
 async def test_the_check_names_each_difference_and_counts_missing_keys(installation: Installation, acme: Scope) -> None:

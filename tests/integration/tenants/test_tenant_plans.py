@@ -20,6 +20,8 @@ SCAN = {"tenant": "acme", "width": 20, "most": 10}
 IDS = {"tenant": "acme", "ids": [1, 2, 3]}
 CASES: dict[str, Parameters] = {
     "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
+    "endpoint_backlogs": {"names": [NAME], "cap": 10},
+    "endpoint_census": {"most": 10, "cap": 10},
     "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None},
     "tenant_jobs_by_id": {**IDS, "max_attempts": 12},
     "tenant_outcomes": SCAN,

@@ -59,6 +59,7 @@ async def site(
     sign_on: SignOn | None = None,
     base: str = "/admin",
     endpoints: EndpointPolicy | None = None,
+    portal_url: str = "https://app.example/webhooks",
 ) -> AsyncIterator[Site]:
     """Serves the dashboard while the context is open."""
     found = Site()
@@ -70,7 +71,7 @@ async def site(
             local=LocalState(found.tally, list),
             viewer_payloads=viewer_payloads,
             endpoints=endpoints,
-            portal=resolve_portal(PortalSection(url="https://app.example/webhooks"), []),
+            portal=resolve_portal(PortalSection(url=portal_url), []),
         )
         tokens: dict[Role, str] = {**TOKENS, "endpoints": ENDPOINTS_TOKEN}
         async with serve(routes(service, tokens, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:

@@ -3,14 +3,17 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from playwright.async_api import expect
+from playwright.async_api import Browser, expect
 
 from tests.conftest import Connection
+from tests.integration.portal.site import site as portal_site
 from tests.integration.tenants.conftest import BLOCKING, acme, added, database, job
+from tests.integration.tenants.outage import outage
 from tests.integration.tenants.policy import POLICY
-from tests.integration.web.site import Site, site
+from tests.integration.web.site import TOKENS, Site, site
 from tests.release.browser.axe import violations
-from tests.release.browser.conftest import Open
+from tests.release.browser.conftest import Open, log_in
+from tests.support.ports import free_port
 
 __all__ = ["acme", "database"]
 
@@ -47,12 +50,35 @@ async def test_the_waiting_count_of_a_blocked_endpoint_leads_to_its_jobs(window:
         await expect(page.get_by_role("status")).to_have_text("1 shown.")
 
 
+async def test_an_admin_goes_from_the_overview_to_the_portal_of_a_failing_customer(
+    chromium: Browser, database: str, acme, connection: Connection
+) -> None:
+    names, port = await outage(acme, connection), free_port()
+    url = f"http://127.0.0.1:{port}"
+    async with (
+        portal_site(acme, port=port, url=url),
+        site(database, endpoints=POLICY, portal_url=url) as found,
+        await chromium.new_context(base_url=found.origin) as context,
+    ):
+        page = await context.new_page()
+        await log_in(page, TOKENS["admin"])
+        for link in ("1 failing", names["acme"], "Tenant's portal…"):
+            await page.get_by_role("link", name=link).click()
+        await page.get_by_role("button", name="Create a read-only link").click()
+        async with context.expect_page() as opened:
+            await page.get_by_role("link", name="Open the portal").click()
+        portal = await opened.value
+        await portal.get_by_role("heading", name="Endpoints", exact=True).wait_for()
+        await expect(portal.get_by_role("main")).to_contain_text("127.0.0.1:9")
+        await expect(portal.get_by_role("link", name="Add")).to_have_count(0)
+
+
 @pytest.mark.parametrize(("phone", "dark"), [(False, False), (True, True)], ids=["desk and light", "phone and dark"])
 async def test_every_page_is_accessible_and_fits_its_window(
     window: Open, rules: str, name: str, *, phone: bool, dark: bool
 ) -> None:
     async with window(phone=phone, dark=dark) as page:
-        for path in ("/endpoints", f"/endpoints/{name}", f"/endpoints/{name}/disable"):
+        for path in ("/", "/endpoints", *(f"/endpoints/{name}{each}" for each in ("", "/disable", "/portal"))):
             await page.goto(f"/admin{path}")
             assert (path, await violations(page, rules)) == (path, [])
             overhang = await page.evaluate(

@@ -155,3 +155,19 @@ async def test_a_failing_endpoint_without_due_jobs_plans_no_probe_until_it_has_o
 
     assert not await value(connection, PROBING)
     assert await counts(connection) == {"done": 1}
+
+
+async def test_the_status_has_the_attempts_and_the_failing_endpoint(installation, connection, receiver):
+    await enable(installation)
+    await add(connection, "acme", receiver.url("/broken"))
+    await add(connection, "globex", receiver.url())
+    receiver.answer = lambda arrival: (status(503) if arrival.path == "/broken" else accept)(arrival)
+    for tenant in ("acme", "globex"):
+        await insert(connection, tenant)
+    await installation.start()
+
+    await until(connection, "SELECT sum(delivered) = 1 AND sum(failed) > 0 FROM outbox.traffic WHERE step = 'hour'")
+
+    found = (await installation.command("status")).output
+    assert (found.startswith("2 endpoints: 1 failing, 0 disabled, "), "\nep.* " in found) == (True, True)
+    assert "503" in (await installation.command("endpoint", "list", "--state", "failing")).output

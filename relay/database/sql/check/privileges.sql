@@ -1,5 +1,4 @@
--- The privileges that a replica needs and the connected role lacks, and whether the role is a member of outbox_relay,
--- which should have them.
+-- The privileges that a replica needs and the connected role lacks.
 --
 -- locks   none.
 WITH needed AS (
@@ -37,7 +36,4 @@ WITH needed AS (
     SELECT 'EXECUTE on function outbox.write_event',
            has_function_privilege('outbox.write_event(text, text, json)', 'EXECUTE')
 )
-SELECT n.what,
-       EXISTS (SELECT FROM pg_roles r WHERE r.rolname = 'outbox_relay' AND pg_has_role(r.oid, 'USAGE')) AS in_role
-  FROM needed n
- WHERE NOT n.granted
+SELECT n.what FROM needed n WHERE NOT n.granted

@@ -3,13 +3,27 @@
 -- Blocked jobs are only in job_lane, and unordered ones only in job_due, so `waiting` reads both. Each subquery states
 -- the order of its index, and BETWEEN keeps job_pkey out of its plan; see claim.sql.
 --
+-- outbox_reader runs this statement too. So it reads no credential, which leaves `sealed` true for an endpoint that SQL
+-- has changed since it was sealed; tenant_credentials.sql knows better. Nor does it call outbox.first_run_at.
+--
 -- locks   none.
 -- index   endpoint_slot; job_due, job_lane, job_dead, job_standing.
 -- order   oldest first.
 SELECT e.name, e.tenant, e.origin, e.description, e.topics, e.filter::text, e.on_dead, e.idempotency_key, e.created_at,
        e.state, e.state_since, e.state_by, e.state_why, e.missed_from, e.missed_until, e.collects_until,
-       e.key_id, e.sealed AS ciphertext, e.unsealed IS NULL AS sealed, e.fault,
-       e.failing_since, e.failing_why, e.probing, e.probe_at, outbox.first_run_at(e.name) AS first_run_at, now() AS now,
+       e.key_id, e.key_id IS NOT NULL AS sealed, e.fault,
+       has_column_privilege('outbox.endpoint', 'unsealed', 'SELECT') AS may_read_credentials,
+       e.failing_since, e.failing_why, e.probing, e.probe_at, now() AS now,
+       (SELECT min(j.run_at)
+          FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+         CROSS JOIN unnest('{f,t}'::boolean[]) AS k (retries)
+         CROSS JOIN LATERAL (
+               SELECT d.run_at
+                 FROM outbox.job d
+                WHERE d.status = 'pending' AND d.destination = e.name
+                  AND d.priority = p.priority AND (d.attempts > 0) = k.retries
+                ORDER BY d.run_at, d.id
+                LIMIT 1) j) AS first_run_at,
        least(%(cap)s, greatest(due.jobs, due.unordered + lanes.jobs)) AS waiting,
        (SELECT count(*)
           FROM (SELECT

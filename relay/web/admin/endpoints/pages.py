@@ -30,6 +30,8 @@ def routes(service: AdminService, guard: Guard, templating: Templating) -> list[
         guard.post("/endpoints/{name}/disable", partial(pages.change, "disable")),
         guard.get("/endpoints/{name}/enable", partial(pages.preview, "enable"), "admin"),
         guard.post("/endpoints/{name}/enable", partial(pages.change, "enable")),
+        guard.get("/endpoints/{name}/portal", pages.preview_portal, "admin"),
+        guard.post("/endpoints/{name}/portal", pages.open_portal),
     ]
 
 
@@ -43,6 +45,7 @@ class EndpointPages(Pages):
             self._service.tenants.database,
             filters.get("search", ""),
             condition=filters.get("state"),
+            exact=True,
             most=_SHOWN,
             cursor=request.query_params.get("cursor") or None,
         )
@@ -65,6 +68,7 @@ class EndpointPages(Pages):
             endpoint=await viewing.show(scope, name, with_url=False),
             all_of_tenant=await viewing.list_endpoints(scope, with_url=False),
             cap=viewing.COUNT_CAP,
+            has_portal=self._service.tenants.has_portal,
             operations=await self._service.operations(name),
         )
 
@@ -80,3 +84,17 @@ class EndpointPages(Pages):
         scope = await self._service.tenants.owner(name, session.actor, given.get("why") or None)
         await (oversight.disable if verb == "disable" else oversight.enable)(scope, name)
         return self._guard.redirect(f"/endpoints/{name}")
+
+    async def preview_portal(self, request: Request, session: Session) -> Response:
+        """Shows the form that opens the portal of an endpoint's tenant."""
+        name = request.path_params["name"]
+        tenant = await oversight.tenant_of(self._service.tenants.database, name)
+        return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=None)
+
+    async def open_portal(self, request: Request, session: Session) -> Response:
+        """Shows a read-only link to that portal. `form-action` would forbid a redirect to another origin."""
+        name, given = request.path_params["name"], await self._guard.form(request, session)
+        tenants = self._service.tenants
+        tenant = await oversight.tenant_of(tenants.database, name)
+        link = await tenants.portal.link_for_operator(tenant, name, actor=session.actor, why=given.get("why") or None)
+        return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=link)

@@ -9,7 +9,7 @@ import re
 import subprocess
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +17,14 @@ import pytest
 import yaml
 from aiohttp import web as http
 
+from relay.rules.census import outage
 from tests.conftest import Connection
 from tests.integration.database.fleets import disagree
 from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.support.pages import ROOT, inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.replica import Installation
+from tests.unit.rules.test_census import NOTHING
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
@@ -157,7 +159,7 @@ def test_promtool_accepts_the_rules() -> None:
 def test_every_alert_is_tested_here() -> None:
     assert alerts().keys() == TROUBLE | {
         "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
-        "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable",
+        "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable", "RelayEndpointsFailing",
     }  # fmt: skip
 
 
@@ -191,6 +193,37 @@ async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
 async def test_one_fault_makes_its_alert_fire(tmp_path: Path, counter: str, alert: str) -> None:
     counted = {"series": f'{counter}{{instance="one"}}', "values": f"0x{MINUTES - 10} 1x10"}
     assert await firing(tmp_path, [counted], {alert}, among=alert) == ""
+
+
+@pytest.mark.parametrize(
+    ("active", "failing", "tenants", "newly", "delivered_per_min", "fires"),
+    [
+        pytest.param(1, 1, 1, 1, 0, False, id="one of two"),
+        pytest.param(2, 10, 1, 1, 0, False, id="all endpoints of one tenant"),
+        pytest.param(90_000, 10_000, 8_000, 50, 100, False, id="a tenth is always broken"),
+        pytest.param(90_000, 10_000, 8_000, 2, 0, False, id="and no job comes at night"),
+        pytest.param(4, 6, 6, 0, 100, True, id="most fail"),
+        pytest.param(99_000, 1_000, 900, 800, 1, True, id="most get no job, and the others fail"),
+    ],
+)
+async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
+    tmp_path: Path, active: int, failing: int, tenants: int, newly: int, delivered_per_min: int, *, fires: bool
+) -> None:
+    series = [
+        _series("relay_endpoints", {**RELAY, "state": "active"}, f"{active}x{MINUTES}"),
+        _series("relay_endpoints", {**RELAY, "state": "failing"}, f"{failing}x{MINUTES}"),
+        _series("relay_tenants_failing", RELAY, f"{tenants}x{MINUTES}"),
+        _series("relay_tenants_newly_failing", RELAY, f"{newly}x{MINUTES}"),
+        _series("relay_endpoint_jobs_total", {**RELAY, "outcome": "delivered"}, f"0+{delivered_per_min}x{MINUTES}"),
+        _series("relay_endpoints", {**OTHERS[0], "state": "active"}, f"1000000x{MINUTES}"),
+    ]
+    expected = of_relays({"RelayEndpointsFailing"}, [RELAY] if fires else [])
+    assert await finds(tmp_path, series, {alerting("RelayEndpointsFailing", by=OF_RELAY): expected}) == ""
+    # `relay status`, `relay check` and the overview agree.
+    counts = replace(
+        NOTHING, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
+    )
+    assert (outage(counts, 60 * delivered_per_min) is not None) == fires
 
 
 @pytest.fixture

@@ -1,0 +1,67 @@
+-- One row about all endpoints together: how many are in each condition, and how many of their jobs wait or are dead.
+--
+-- It reads at most `most` endpoints, and at most `cap` entries of each index of the jobs. Blocked jobs have no index of
+-- their own, so they are counted among the first `cap` jobs with `holds_lane`. A column `…more` says that a count has
+-- stopped early.
+--
+-- The names of endpoints lie between 'ep.' and 'eq' in every collation, but so does a destination such as `epay`. The
+-- jobs are therefore read in the gaps between the registered destinations.
+--
+-- locks   none.
+-- index   job_due, job_lane, job_dead. outbox.endpoint is scanned: an index on a column that settles write would cost
+--         each of them, and the total needs every row anyway.
+WITH gap AS MATERIALIZED (
+    SELECT b.name AS after, lead(b.name, 1, 'eq') OVER (ORDER BY b.name) AS before
+      FROM (SELECT 'ep.' AS name
+             UNION ALL
+            SELECT d.name FROM outbox.destination d WHERE d.name > 'ep.' AND d.name < 'eq') b
+     WHERE EXISTS (SELECT FROM outbox.endpoint_setting)
+)
+SELECT e.*, pending.jobs AS pending, lanes.blocked, pending.more OR lanes.more AS waiting_more,
+       dead.jobs AS dead, dead.more AS dead_more
+  FROM (SELECT count(*) AS total, count(*) = %(most)s AS more,
+               count(*) FILTER (WHERE c.failing) AS failing,
+               count(*) FILTER (WHERE c.state = 'paused') AS paused,
+               count(*) FILTER (WHERE c.state = 'disabled') AS disabled,
+               count(DISTINCT c.tenant) FILTER (WHERE c.failing) AS failing_tenants,
+               count(DISTINCT c.tenant) FILTER (WHERE c.failing AND c.failing_since > now() - interval '1 h')
+               AS newly_failing_tenants
+          FROM (SELECT k.tenant COLLATE "C" AS tenant, k.state, k.failing_since,
+                       k.state = 'active' AND k.failing_since IS NOT NULL AS failing
+                  FROM outbox.endpoint k
+                 LIMIT %(most)s) c) e
+ CROSS JOIN (
+       SELECT count(*) FILTER (WHERE starts_with(c.destination, 'ep.')) AS jobs, count(*) = %(cap)s AS more
+         FROM (SELECT j.destination
+                 FROM gap g
+                CROSS JOIN LATERAL (
+                      SELECT k.destination
+                        FROM outbox.job k
+                       WHERE k.status = 'pending' AND k.destination > g.after AND k.destination < g.before
+                       ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id
+                       LIMIT %(cap)s) j
+                LIMIT %(cap)s) c) pending
+ CROSS JOIN (
+       SELECT count(*) FILTER (WHERE starts_with(c.destination, 'ep.') AND c.status = 'blocked') AS blocked,
+              count(*) = %(cap)s AS more
+         FROM (SELECT j.destination, j.status
+                 FROM gap g
+                CROSS JOIN LATERAL (
+                      SELECT k.destination, k.status
+                        FROM outbox.job k
+                       WHERE k.holds_lane AND k.entity_key IS NOT NULL
+                         AND k.destination > g.after AND k.destination < g.before
+                       ORDER BY k.destination, k.entity_key, k.id
+                       LIMIT %(cap)s) j
+                LIMIT %(cap)s) c) lanes
+ CROSS JOIN (
+       SELECT count(*) FILTER (WHERE starts_with(c.destination, 'ep.')) AS jobs, count(*) = %(cap)s AS more
+         FROM (SELECT j.destination
+                 FROM gap g
+                CROSS JOIN LATERAL (
+                      SELECT k.destination
+                        FROM outbox.job k
+                       WHERE k.status = 'dead' AND k.destination > g.after AND k.destination < g.before
+                       ORDER BY k.destination, k.id
+                       LIMIT %(cap)s) j
+                LIMIT %(cap)s) c) dead

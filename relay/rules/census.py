@@ -1,0 +1,87 @@
+"""What the counts of all endpoints say: one line for people, and whether the failures point at the relay's network."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from relay.rules.text import counted
+
+# Fewer tenants can fail together by chance. The alert RelayEndpointsFailing has the same rule as `outage`.
+_FEWEST_TENANTS = 5
+_ADVICE = "check the DNS, firewall, proxy and certificates of the replicas"
+
+
+@dataclass(frozen=True, slots=True)
+class Census:
+    """All endpoints together. If `more`, `waiting_more` or `dead_more` is set, those counts have stopped early.
+
+    An endpoint is `failing` if it is active and its last attempt has failed. `failing_tenants` have such an endpoint,
+    and `newly_failing_tenants` one that began to fail within the last hour. `pending` and `blocked` jobs are waiting.
+    """
+
+    total: int
+    failing: int
+    paused: int
+    disabled: int
+    more: bool
+    failing_tenants: int
+    newly_failing_tenants: int
+    pending: int
+    blocked: int
+    waiting_more: bool
+    dead: int
+    dead_more: bool
+
+    @property
+    def healthy(self) -> int:
+        """The active endpoints that do not fail."""
+        return self.total - self.failing - self.paused - self.disabled
+
+    @property
+    def waiting(self) -> int:
+        """The jobs that are pending or blocked."""
+        return self.pending + self.blocked
+
+
+class Part(NamedTuple):
+    """A part of the line, and the field of the census that it counts."""
+
+    field: str
+    text: str
+
+
+def parts(census: Census) -> list[Part]:
+    """Returns the parts of the line, the total first. Paused endpoints and dead jobs appear only if there are any."""
+    plus = "+" if census.more else ""
+    found = [
+        Part("total", _counted(census.total, "endpoint", more=census.more)),
+        Part("failing", f"{census.failing:,}{plus} failing"),
+        Part("paused", f"{census.paused:,}{plus} paused"),
+        Part("disabled", f"{census.disabled:,}{plus} disabled"),
+        Part("waiting", f"{_counted(census.waiting, 'job', more=census.waiting_more)} waiting"),
+        Part("dead", _counted(census.dead, "dead letter", more=census.dead_more)),
+    ]
+    return [each for each in found if each.field not in {"paused", "dead"} or getattr(census, each.field)]
+
+
+def line(census: Census) -> str:
+    """Returns a line such as `3 endpoints: 1 failing, 1 disabled, 5 jobs waiting`."""
+    total, *others = (each.text for each in parts(census))
+    return f"{total}: {', '.join(others)}"
+
+
+def outage(census: Census, delivered_per_h: float) -> str | None:
+    """Returns a sentence if so many endpoints fail at once that their tenants are unlikely to be the cause.
+
+    An endpoint without jobs cannot fail. So where most endpoints rarely get one, an outage shows in another way: more
+    tenants begin to fail than jobs are delivered.
+    """
+    if census.failing_tenants >= _FEWEST_TENANTS and census.failing > census.healthy:
+        return f"{census.failing:,} of {census.failing + census.healthy:,} active endpoints fail at once; {_ADVICE}"
+    if census.newly_failing_tenants >= _FEWEST_TENANTS and census.newly_failing_tenants > delivered_per_h:
+        tenants = counted(census.newly_failing_tenants, "tenant")
+        return f"endpoints of {tenants} began to fail within an hour, and hardly a job is delivered; {_ADVICE}"
+    return None
+
+
+def _counted(number: int, noun: str, *, more: bool) -> str:
+    return counted(number, noun, cap=0 if more else None)
