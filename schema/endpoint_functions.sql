@@ -7,6 +7,9 @@
 --
 -- Each function takes the tenant, and finds no endpoint of another one. An invalid argument raises check_violation,
 -- with the argument's name as the column. No message repeats a URL, a header or a secret.
+--
+-- Their plans are kept for the session, so they avoid sequential scans. A scan of a small table is then estimated to cost
+-- so much that PostgreSQL would compile it for each call, which takes a hundred times as long as the call.
 
 -- Raises an error for the first invalid argument. NULL is valid. A replica checks the URL, the headers, the filter and
 -- the secret in full when it seals them.
@@ -82,6 +85,7 @@ CREATE FUNCTION outbox.add_endpoint(
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -160,6 +164,7 @@ CREATE FUNCTION outbox.change_endpoint(
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -228,6 +233,7 @@ CREATE FUNCTION outbox.delete_endpoint(tenant text, name text, actor text DEFAUL
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 #variable_conflict use_variable
 BEGIN

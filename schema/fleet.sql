@@ -104,6 +104,7 @@ CREATE FUNCTION outbox.longest_wait_s() RETURNS double precision
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
     SET enable_bitmapscan = off
+    SET jit = off
 AS $$
     WITH RECURSIVE front AS (
         (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at

@@ -304,7 +304,7 @@ CREATE TRIGGER job_route BEFORE INSERT ON outbox.job
 -- Tools that load data set session_replication_role to `replica`, in which job_route does not fire. This trigger gives
 -- their new jobs the same six steps. Every other row stays as it is, if it keeps the rules of job.sql: logical
 -- replication brings the rows of an earlier time together with their copies. A replica routes those without a
--- destination later (route_skipped.sql).
+-- destination later (route_skipped.sql), so they pass as if they had one. An empty name is neither routed nor listed.
 --
 -- ALTER TABLE … ENABLE TRIGGER can make both triggers fire for one row. The first condition covers a usual session. The
 -- last one lets a row pass that job_route has just given to an endpoint, which the function would refuse.
@@ -317,8 +317,9 @@ CREATE TRIGGER job_route_loaded BEFORE INSERT ON outbox.job
                ELSE NOT outbox.check_job(
                    NEW.status, NEW.holds_lane, NEW.attempts, NEW.claims, NEW.run_at, NEW.locked_until, NEW.finished_at,
                    NEW.locked_by, NEW.priority, NEW.max_attempts, NEW.created_at, NEW.scheduled_at,
-                   coalesce(NEW.destination, CASE NEW.status WHEN 'pending' THEN '' END), NEW.entity_key,
-                   num_nonnulls(NEW.payload, NEW.body))
+                   CASE WHEN NEW.destination IS NULL AND NEW.status = 'pending' THEN '*'
+                        ELSE nullif(NEW.destination, '') END,
+                   NEW.entity_key, num_nonnulls(NEW.payload, NEW.body))
           END)
     EXECUTE FUNCTION outbox.route();
 

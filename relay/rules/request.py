@@ -23,6 +23,7 @@ An endpoint gets no Relay-Tenant. It gets the trace context, Relay-Sequence and 
 """
 
 import re
+from collections.abc import Mapping
 from itertools import chain
 from typing import get_args
 from urllib.parse import quote
@@ -154,6 +155,9 @@ def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) ->
 
 
 def _row_headers(job: Job, operators: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    # A row that was loaded without triggers can have any JSON value here.
+    if not isinstance(job.headers, Mapping) or not all(isinstance(value, str) for value in job.headers.values()):
+        raise ValueError("the job's column headers is not an object of strings")
     for name, value in job.headers.items():
         if fault := header_fault(name, value):
             raise ValueError(fault)

@@ -1,4 +1,5 @@
--- Routes the jobs that a tool loads without triggers, replaces advisory locks by rows, and records erased tenants.
+-- Routes the jobs that a tool loads without triggers, replaces advisory locks by rows, and records erased tenants. It also
+-- switches JIT compilation off in the functions whose plans would be compiled at each call.
 --
 -- why:          a loaded job waited unseen; a producer could take the advisory lock of a destination or a tenant; and a
 --               job of an open transaction outlived the erasure of its tenant
@@ -15,8 +16,9 @@ CREATE TRIGGER job_route_loaded BEFORE INSERT ON outbox.job
                ELSE NOT outbox.check_job(
                    NEW.status, NEW.holds_lane, NEW.attempts, NEW.claims, NEW.run_at, NEW.locked_until, NEW.finished_at,
                    NEW.locked_by, NEW.priority, NEW.max_attempts, NEW.created_at, NEW.scheduled_at,
-                   coalesce(NEW.destination, CASE NEW.status WHEN 'pending' THEN '' END), NEW.entity_key,
-                   num_nonnulls(NEW.payload, NEW.body))
+                   CASE WHEN NEW.destination IS NULL AND NEW.status = 'pending' THEN '*'
+                        ELSE nullif(NEW.destination, '') END,
+                   NEW.entity_key, num_nonnulls(NEW.payload, NEW.body))
           END)
     EXECUTE FUNCTION outbox.route();
 
@@ -68,6 +70,7 @@ CREATE OR REPLACE FUNCTION outbox.add_endpoint(
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -204,6 +207,10 @@ AS $$
     )
     SELECT l.id, l.names FROM locked l WHERE cardinality(l.names) > 0
 $$;
+
+ALTER FUNCTION outbox.change_endpoint SET jit = off;
+ALTER FUNCTION outbox.delete_endpoint SET jit = off;
+ALTER FUNCTION outbox.longest_wait_s SET jit = off;
 
 REVOKE EXECUTE ON FUNCTION outbox.try_lock, outbox.endpoints_since FROM PUBLIC;
 GRANT SELECT, INSERT, UPDATE ON outbox.mutex, outbox.erasure TO outbox_relay;

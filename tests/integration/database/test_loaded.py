@@ -51,6 +51,7 @@ async def test_a_job_that_is_loaded_as_a_replica_is_routed_at_once(connection):
         ({"topic": "not a topic"}, "job_topic_is_dotted_words"),
         ({"priority": 7}, "job_priority_is_0_to_3"),
         ({"priority": 7, "destination": None, **EARLIER}, "job_priority_is_0_to_3"),
+        ({"destination": "", **EARLIER}, "job_without_destination_is_unrouted"),
         ({"status": "sent"}, "job_status_is_known"),
         ({"status": "running", "claims": 1}, "job_running_has_a_lease"),
     ],

@@ -145,3 +145,14 @@ async def test_the_audit_log_has_each_change_and_no_credential(connection: Conne
     logged = "SELECT verb FROM outbox.operation WHERE actor = 'bob' AND detail ->> 'tenant' = 'acme' ORDER BY id"
     assert await column(connection, logged) == ["endpoint add", "endpoint change", "endpoint delete"]
     assert "token" not in str(await rows(connection, "TABLE outbox.operation"))
+
+
+async def test_no_function_that_users_call_is_compiled_because_it_avoids_sequential_scans(connection):
+    found = await rows(
+        connection,
+        "SELECT p.proname, 'jit=off' = ANY (p.proconfig) FROM pg_proc p"
+        " WHERE p.pronamespace = 'outbox'::regnamespace AND 'enable_seqscan=off' = ANY (p.proconfig)"
+        " AND (p.prosecdef OR has_function_privilege('outbox_reader', p.oid, 'EXECUTE'))",
+    )
+    assert {name for name, _ in found} >= {"add_endpoint", "change_endpoint", "longest_wait_s"}
+    assert [name for name, off in found if not off] == []

@@ -201,6 +201,12 @@ def test_a_reserved_header_in_a_row_is_an_error(name: str) -> None:
         headers(replace(JOB, headers={name: "value"}), SHOP, 0)
 
 
+@pytest.mark.parametrize("column", [{"a": 1}, [1], "text"])
+def test_headers_that_are_no_object_of_strings_are_an_error(column):
+    with pytest.raises(ValueError, match="column headers is not an object of strings"):
+        headers(replace(JOB, headers=column), SHOP, 0)
+
+
 hostile = st.text(alphabet=st.sampled_from("\r\n\0\tab é\x7f")).filter(
     lambda text: bool(re.search(r"[\r\n\0é\x7f]", text))
 )

@@ -1,11 +1,12 @@
 -- Raises the error of outbox.check_job if a job from the id `first` to the id `last` breaks a rule of job.sql. Such a row
--- was written while the triggers were disabled. A pending job without a destination is left to route_skipped.sql.
+-- was written while the triggers were disabled. The destination is judged as by the trigger job_route_loaded.
 --
 -- locks   none.
 -- index   job_pkey.
 SELECT bool_and(outbox.check_job(
            j.status, j.holds_lane, j.attempts, j.claims, j.run_at, j.locked_until, j.finished_at, j.locked_by, j.priority,
-           j.max_attempts, j.created_at, j.scheduled_at, coalesce(j.destination, CASE j.status WHEN 'pending' THEN '' END),
+           j.max_attempts, j.created_at, j.scheduled_at,
+           CASE WHEN j.destination IS NULL AND j.status = 'pending' THEN '*' ELSE nullif(j.destination, '') END,
            j.entity_key, num_nonnulls(j.payload, j.body))) AS possible
   FROM outbox.job j
  WHERE j.id BETWEEN %(first)s::bigint AND %(last)s::bigint
