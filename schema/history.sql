@@ -84,6 +84,7 @@ CREATE FUNCTION outbox.forget_deliveries() RETURNS trigger
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 BEGIN
     DELETE FROM outbox.delivery d WHERE d.job_id = OLD.id;
