@@ -110,7 +110,9 @@ async def test_every_command_works_with_extreme_settings(run_relay: Relay, confi
     await run("migrate", "--check")
     await run("sync")
     found = (await run("check", "--schema", "--json")).lines
-    warnings = [each["sentence"] for each in found if each["level"] != "ok" and each["subject"] != "served"]
+    warnings = [
+        each["sentence"] for each in found if each["level"] != "ok" and each["subject"] not in {"served", "two-phase"}
+    ]
     assert [each for each in warnings if "new sessions are read-only" not in each] == []
 
     with psycopg.connect(odd_user) as producer:

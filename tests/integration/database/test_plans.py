@@ -220,6 +220,10 @@ CASES = {
     "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
+    "route_skipped": given("route_skipped", {"width": 64}),
+    "newest_jobs": given("newest_jobs", {"jobs": 64}),
+    "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
+    "beat": given("beat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}),
     "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
     "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, it may look up the subscribers for each of the 64 jobs.

@@ -21,6 +21,7 @@ from tests.integration.schema.rows import Connection, insert
 
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
+UNEXPLAINED |= {"keep_function", "forwarder_grants"}
 # The role of replicas must not be able to run it.
 UNEXPLAINED.add("copy_empty")
 

@@ -15,6 +15,7 @@ SILENT_FOR = (
     "SELECT now() - max(state_change) > %s * interval '1 s' FROM pg_stat_activity"
     " WHERE datname = current_database() AND application_name LIKE 'relay %%' AND application_name NOT LIKE '%% listen'"
 )
+CLAIMED_BEFORE = "INSERT INTO outbox.job (topic, destination, payload, claims) VALUES ('t', 'shop', %s, 1)"
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', %s)"
 
 
@@ -30,12 +31,14 @@ async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
         for kind in waits_s:
             await until(connection, IDLE)
             await until(connection, SILENT_FOR, 0.8)
-            # The trigger sends the NOTIFY.
-            switch = "DISABLE" if kind == "unannounced" else "ENABLE"
-            await connection.execute(f"ALTER TABLE outbox.job {switch} TRIGGER job_route")
+            # With the role `replica`, a row that has been claimed before fires no trigger, so it sends no NOTIFY.
+            await connection.execute(
+                "SELECT set_config('session_replication_role', %s, false)",
+                ("replica" if kind == "unannounced" else "origin",),
+            )
             # The job can arrive before the INSERT returns, so the arrivals are counted first.
             arrived = len(receiver.arrivals)
-            await connection.execute(INSERT, (f'"{kind} {number}"',))
+            await connection.execute(CLAIMED_BEFORE, (f'"{kind} {number}"',))
             await receiver.wait_for(arrived + 1)
             await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
             waits_s[kind] += await value(
