@@ -28,6 +28,7 @@ CASES: dict[str, Parameters] = {
     "endpoint_waits": {"tenant": "acme", "name": NAME},
     "tenant_jobs_delete": IDS,
     "tenant_jobs_forget": IDS,
+    "missed_by": IDS,
     "tenant_scan": {**SCAN, "after": 5_000, "erased_at": None},
     "endpoint_holders": {**SCAN, "name": NAME},
     "lane_front": {"name": NAME, "entity_key": "order-7", "most": 10},
