@@ -41,7 +41,7 @@ async def test_dead_letters_are_found_and_opened(window: Open, seeded: Seeded) -
     async with window() as page:
         await page.get_by_role("link", name="Dead letters", exact=True).click()
         await page.get_by_label("Topic").fill("order.*")
-        await page.get_by_label("Entity").fill("order-2")
+        await page.get_by_label("Entity", exact=True).fill("order-2")
         await page.get_by_role("button", name="Search").click()
         await expect(page.get_by_role("status")).to_have_text("1 shown.")
         await page.get_by_role("link", name=str(seeded.heads[1]), exact=True).click()
@@ -131,7 +131,7 @@ async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
         await page.get_by_role("link", name="Jobs", exact=True).click()
         await page.get_by_role("link", name="Pending 14").click()
         await page.get_by_label("Destination").fill("billing")
-        await page.get_by_label("Idempotency key").fill("backoff")
+        await page.get_by_label("Idempotency key", exact=True).fill("backoff")
         await page.get_by_role("button", name="Search").click()
         await expect(page.get_by_role("status")).to_have_text("1 shown.")
         await page.get_by_label(f"Select job {seeded.backoff}").check()
