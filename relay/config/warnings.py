@@ -24,6 +24,8 @@ _SHOWN = 3
 def warnings(settings: Settings) -> list[str]:
     """Return one sentence for each warning."""
     saved = [*settings.origin.warnings, *_doubtful_secrets(settings), *tls_file_faults(settings, os.environ)]
+    if not settings.destinations and settings.endpoints.is_present:
+        return saved
     if not settings.destinations:
         return [*saved, "destinations: none is configured, so nothing is delivered; check --config and RELAY_CONFIG"]
     return [

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from relay.config import warnings
 from relay.errors import ConfigError
 from relay.model.endpoint import CatalogueTopic, EndpointPolicy
 from tests.support.endpoints import KEY
@@ -21,6 +22,10 @@ def policy_of(loaded: Load, section: dict[str, object], key: str = KEY, **groups
 
 def test_without_the_section_there_is_no_policy(loaded: Load) -> None:
     assert loaded("destinations: {}").resolved_endpoints() is None
+
+
+def test_endpoints_alone_cause_no_warning(loaded: Load) -> None:
+    assert warnings(loaded(json.dumps({"endpoints": SMALLEST}), KEY=KEY)) == []
 
 
 def test_endpoints_inherit_nothing_from_the_defaults(loaded: Load) -> None:
