@@ -1,4 +1,4 @@
--- Returns the highest id and the latest creation of all jobs. A later job has a higher id, or, after TRUNCATE … RESTART
+-- Returns the highest id and the latest creation of all jobs. A later job has a higher id, or, after TRUNCATE with RESTART
 -- IDENTITY, a later creation. The creation alone would miss the job of a transaction that is open already.
 --
 -- locks   none.

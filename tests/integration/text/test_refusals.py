@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
 from tests.integration.portal.site import text
@@ -111,3 +112,7 @@ async def test_a_number_of_thousands_of_digits_is_no_job(installation: Installat
     done = await installation.command("job", "show", "9" * 5_000)
     assert done.code == 5
     assert "Traceback" not in done.error
+
+
+def test_every_statement_is_ascii_so_that_any_encoding_takes_it():
+    assert [name for name, statement in SQL.items() if not statement.isascii()] == []

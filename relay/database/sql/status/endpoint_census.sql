@@ -1,7 +1,7 @@
 -- One row about all endpoints together: how many are in each condition, and how many of their jobs wait or are dead.
 --
 -- It reads at most `most` endpoints, and at most `cap` entries of each index of the jobs. Blocked jobs have no index of
--- their own, so they are counted among the first `cap` jobs with `holds_lane`. A column `…more` says that a count has
+-- their own, so they are counted among the first `cap` jobs with `holds_lane`. A column `*more` says that a count has
 -- stopped early.
 --
 -- The names of endpoints lie between 'ep.' and 'eq' in every collation, but so does a destination such as `epay`. The
