@@ -38,7 +38,7 @@ async def test_without_any_configuration_the_error_says_what_to_set(run_relay: R
 
 async def test_a_command_without_its_group_is_suggested(run_relay: Relay) -> None:
     result = await run_relay("retry", "5")
-    assert (result.code, "Did you mean `relay job retry`?" in result.err) == (2, True)
+    assert (result.code, "Did you mean `relay job retry` or `relay endpoint retry`?" in result.err) == (2, True)
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,9 @@ async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
     await fail(connection, await insert(claims="1", attempts="1", **SUPERSEDED), "answered 503")
     await insert(**ENDED)
     async with Database(database, name="test") as pool:
-        failed, discarded = sorted(await newest(pool, destination=None, entity_key=None), key=lambda each: each.key)
+        failed, discarded = sorted(
+            await newest(pool, destination=None, entity_key=None, most=10), key=lambda each: each.key
+        )
     assert failed.key != discarded.key
     assert "billing job 1 order.paid: " in attempt_text(discarded)
     assert "discarded as superseded by job 7" in attempt_text(discarded)
