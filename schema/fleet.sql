@@ -57,9 +57,8 @@ CREATE TABLE outbox.sample (
     CONSTRAINT sample_is_one_row CHECK (latest)
 );
 
--- The page that this stored comment means is docs/reference/metrics.md.
 COMMENT ON TABLE outbox.sample IS
-    'The latest values of the gauges in docs/metrics.md that cost a query: [name, destination, reason, value].';
+    'The latest values of the gauges that cost a query: [name, destination, reason, value].';
 COMMENT ON COLUMN outbox.sample.mark IS
     'While vacuum is held back: the ids of the unfinished jobs, the last id drawn, and the open transactions.';
 

@@ -80,3 +80,6 @@ AS $$
 $$;
 
 ALTER TABLE outbox.endpoint_chore ADD COLUMN retry boolean NOT NULL DEFAULT false;
+
+-- The earlier comment named a page that has moved.
+COMMENT ON TABLE outbox.sample IS 'The latest values of the gauges that cost a query: [name, destination, reason, value].';
