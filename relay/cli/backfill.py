@@ -13,8 +13,9 @@ from relay.errors import RelayError
 from relay.operator.backfill import Backfiller
 from relay.operator.registry import no_such_destination
 from relay.operator.selection import Selection
-from relay.rules.text import counted, escaped
-from relay.rules.times import TimeRange
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import TimeRange
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,8 +16,8 @@ from relay.operator.dead_letters import DeadLetters, leaves_out_endpoints
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection, resolve_range
 from relay.rules.redrive import Report
-from relay.rules.text import counted
-from relay.rules.times import TimeRange
+from relay.text.counts import counted
+from relay.text.times import TimeRange
 
 
 def has_filter(options: dict[str, Any]) -> bool:

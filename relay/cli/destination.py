@@ -17,7 +17,7 @@ from relay.cli.runner import async_command, load_settings, open_database, remark
 from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
 from relay.operator.registry import Destinations
-from relay.rules.text import escaped
+from relay.text.escaping import escaped
 
 
 @click.command()

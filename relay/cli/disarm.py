@@ -6,7 +6,8 @@ from relay.cli import output
 from relay.cli.options import dry_run_option, json_option, why_option
 from relay.cli.runner import actor, async_command, load_settings, open_database, remark
 from relay.operator import disarming
-from relay.rules.text import counted, escaped
+from relay.text.counts import counted
+from relay.text.escaping import escaped
 
 
 @click.command("disarm-copy")

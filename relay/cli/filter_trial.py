@@ -12,7 +12,8 @@ from relay.config.filter_text import read_filter
 from relay.operator.filter_trial import Trial, try_filter
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection
-from relay.rules.text import counted, escaped
+from relay.text.counts import counted
+from relay.text.escaping import escaped
 
 # How many ids of each result are shown.
 _EXAMPLES = 5

@@ -28,7 +28,7 @@ from relay.operator.listing import SORTS, STATUS_FILTERS, list_jobs, parse_curso
 from relay.operator.registry import Destinations
 from relay.operator.retries import Retries
 from relay.operator.selection import IndexPosition, Selection
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 
 @click.group()

@@ -49,8 +49,8 @@ from relay.database.schema import upgrade
 from relay.errors import ConfigError, RelayError, StoppedError
 from relay.operator import check as checks
 from relay.operator.registry import Destinations
-from relay.rules.text import escaped
 from relay.telemetry import configure_logging
+from relay.text.escaping import escaped
 
 _CONFIG = "Configuration file; also after the command.  [default: $RELAY_CONFIG, ./relay.yaml]"
 

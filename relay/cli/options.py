@@ -13,7 +13,7 @@ from relay.config import load
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID
 from relay.model.discard import REVOCABLE_REASONS
-from relay.rules.times import parse_duration, parse_time
+from relay.text.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
 

@@ -18,11 +18,12 @@ from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
 from relay.rules.discard import described
-from relay.rules.json_text import write_json
 from relay.rules.redrive import JobSummary, Report
-from relay.rules.text import by_name, counted, escaped, printable_json
-from relay.rules.times import TimeRange, instant
 from relay.rules.why import FailedAttempt, JobState
+from relay.text.counts import by_name, counted
+from relay.text.escaping import escaped, printable_json
+from relay.text.json_text import write_json
+from relay.text.times import TimeRange, instant
 
 if TYPE_CHECKING:
     from relay.operator.ping import Pinged  # imports HTTP; see relay.cli.main.run

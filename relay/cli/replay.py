@@ -26,7 +26,7 @@ from relay.cli.runner import (
 from relay.model.delivery import LARGEST_ID
 from relay.operator.replays import RATE_PER_S, Replays
 from relay.operator.selection import Selection
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))
 

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from relay.cli.output import table
 from relay.operator.replays import Plan, Replay
-from relay.rules.text import counted, escaped
-from relay.rules.times import duration, instant
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import duration, instant
 
 
 def plan_text(plan: Plan, rate_per_s: float) -> str:

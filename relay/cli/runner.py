@@ -22,7 +22,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
-from relay.rules.text import escaped
+from relay.text.escaping import escaped
 
 P = ParamSpec("P")
 # Enough for any command; a replica needs one more for each request in flight.

@@ -9,8 +9,9 @@ from relay.operator.status import DestinationStatus, Status, WaitingLane
 from relay.operator.traffic import Traffic
 from relay.rules import census
 from relay.rules.fingerprints import described
-from relay.rules.text import by_name, counted, escaped
-from relay.rules.times import duration, instant
+from relay.text.counts import by_name, counted
+from relay.text.escaping import escaped
+from relay.text.times import duration, instant
 
 _TRAFFIC = ("ATTEMPTS", "LAST 5 MIN", "SUCCESS", "P50", "P99", "LAST HOUR", "SUCCESS", "P50", "P99")
 

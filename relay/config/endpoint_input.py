@@ -8,10 +8,10 @@ from relay.model.endpoint import EndpointPolicy
 from relay.model.filter import Filter
 from relay.rules.egress import is_address, refusal
 from relay.rules.filter_syntax import parse_filter
-from relay.rules.json_text import read_json
 from relay.rules.request import header_fault
 from relay.rules.signing import endpoint_key
-from relay.rules.text import printable_json
+from relay.text.escaping import printable_json
+from relay.text.json_text import read_json
 
 # outbox.check_endpoint has the same limits.
 LONGEST_URL = 2_048

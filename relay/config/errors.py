@@ -9,7 +9,7 @@ from pydantic import BaseModel, ValidationError
 
 from relay.errors import ConfigError
 from relay.rules.filter_syntax import FilterError
-from relay.rules.text import escaped
+from relay.text.escaping import escaped
 
 KeyPath = tuple[str | int, ...]
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from relay.config.dsn import parameters
 from relay.config.settings import Settings
 from relay.model.destination import Tls
-from relay.rules.encoding import BOM, encoding_of
-from relay.rules.pem import MAX_FILE_BYTES, Kind, files_of, has_block, is_binary, pem_fault
+from relay.text.encoding import BOM, encoding_of
+from relay.text.pem import MAX_FILE_BYTES, Kind, has_block, is_binary, pem_fault
 
 # Each parameter of libpq that names a file: its variable, its default below the home directory, and the kind of PEM.
 _LIBPQ: dict[str, tuple[str, str, Kind | None]] = {
@@ -54,7 +54,7 @@ def tls_file_faults(settings: Settings, environ: Mapping[str, str]) -> Iterator[
         if (data := _content(environ.get(variable, ""))) and (fault := pem_fault(data, kind)):
             yield f"{variable}: {environ[variable]} {fault}"
     sections = {each.tls for each in settings.destinations.values()}
-    for file, kind in sorted({named for section in sections for named in files_of(Tls(**section.model_dump()))}):
+    for file, kind in sorted({named for section in sections for named in Tls(**section.model_dump()).files()}):
         if has_block(data := _content(file), kind) and (fault := pem_fault(data, kind)):
             yield f"{file} {fault}"
 

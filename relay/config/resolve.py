@@ -15,7 +15,7 @@ from relay.config.sections import WebSection
 from relay.config.url import proxy_url
 from relay.model import destination as model
 from relay.model.endpoint import CatalogueTopic, EndpointPolicy, SignatureScheme
-from relay.rules.pem import MAX_FILE_BYTES
+from relay.text.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
 _UNCHANGED = (

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from relay.config.errors import KeyPath
-from relay.rules.encoding import BOM, encoding_of
+from relay.text.encoding import BOM, encoding_of
 
 REFERENCE = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536

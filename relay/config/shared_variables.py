@@ -10,7 +10,7 @@ from typing import Any
 from relay.config.errors import KeyPath, dotted
 from relay.config.released_keys import ADDED
 from relay.config.secrets import variables_in
-from relay.rules.text import escaped
+from relay.text.escaping import escaped
 
 
 def only_referred(content: Mapping[str, Any], setting: Mapping[KeyPath, str], values: Mapping[str, Any]) -> set[str]:

@@ -11,10 +11,10 @@ from relay.config.secrets import REFERENCE, Secret
 from relay.config.url import proxy_url, webhook
 from relay.config.yaml_scalars import spelled_number
 from relay.model.filter import Filter
-from relay.rules.durations import duration_s
 from relay.rules.filter_syntax import parse_filter
 from relay.rules.request import header_fault, topic_header_fault
 from relay.rules.signing import template_fault
+from relay.text.durations import duration_s
 
 YEAR_S = 31_536_000
 # The same rule as the table's trigger job_topic_is_dotted_words; a prefix needs one more character for its dot.

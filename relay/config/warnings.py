@@ -15,8 +15,9 @@ from relay.config.settings import Settings
 from relay.config.url import origin
 from relay.config.value_types import POSSIBLE_TOPIC, TOPIC_RULE
 from relay.errors import ConfigError
-from relay.rules.text import counted, escaped
 from relay.rules.topics import is_event_topic
+from relay.text.counts import counted
+from relay.text.escaping import escaped
 
 _SHOWN = 3
 

@@ -11,7 +11,7 @@ from relay.config.errors import KeyPath, KeyProblem, Origin
 from relay.config.yaml_parser import NotYamlError, line_at, parse
 from relay.config.yaml_scalars import TAG_PREFIX, require_as_written, scalar_value
 from relay.errors import ConfigError
-from relay.rules.encoding import BOM, encoding_of
+from relay.text.encoding import BOM, encoding_of
 
 MAX_BYTES = 1 << 20
 MAX_NODES = 200_000

@@ -18,7 +18,7 @@ from relay.demo.tenants.story import Story
 from relay.demo.view import View, open_view
 from relay.local.postgres import Postgres, unset_libpq_variables
 from relay.local.sandbox import Sandbox
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 GRACE_S = 30.0
 TICK_S = 0.25

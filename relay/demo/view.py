@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from relay.demo.report import SUBSCRIPTIONS, Tally
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 
 class View(Protocol):

@@ -8,7 +8,7 @@ from typing import NoReturn
 from relay.http.connection import reason
 from relay.http.sessions import SUPPORTED
 from relay.model.destination import Tls
-from relay.rules.pem import MAX_FILE_BYTES, files_of, pem_fault
+from relay.text.pem import MAX_FILE_BYTES, pem_fault
 
 
 def tls_context(tls: Tls) -> ssl.SSLContext:
@@ -38,7 +38,7 @@ def why_slow(openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes
 
 
 def _file_fault(tls: Tls) -> str | None:
-    for file, kind in files_of(tls):
+    for file, kind in tls.files():
         with contextlib.suppress(OSError), Path(file).open("rb") as stream:
             if fault := pem_fault(stream.read(MAX_FILE_BYTES), kind):
                 return f"{file} {fault}"

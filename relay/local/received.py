@@ -11,7 +11,7 @@ from email.message import Message
 from typing import Any
 
 from relay.rules.signing import signature
-from relay.rules.text import escaped, printable_json
+from relay.text.escaping import escaped, printable_json
 
 TOLERANCE_S = 300
 VALID = "valid"

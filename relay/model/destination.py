@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from relay.model.filter import Filter
+from relay.text.pem import Kind
 
 OnDead = Literal["block", "skip"]
 Role = Literal["viewer", "admin", "endpoints"]
@@ -44,6 +45,15 @@ class Tls:
     client_key_file: str | None = None
     minimum_version: Literal["1.2", "1.3"] = "1.2"
     contents: tuple[tuple[str, bytes], ...] = field(default=(), repr=False)
+
+    def files(self) -> list[tuple[str, Kind]]:
+        """Returns each file with what it must contain. Without a key's file, the certificate's has both."""
+        wanted: list[tuple[str | None, Kind]] = [
+            (self.ca_file, "certificate"),
+            (self.client_certificate_file, "certificate"),
+            (self.client_key_file or self.client_certificate_file, "private key"),
+        ]
+        return [(file, kind) for file, kind in wanted if file]
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ from relay.operator.merge import Merge
 from relay.operator.registry import Destinations, no_such_destination, refuse_older
 from relay.operator.replays import Replays
 from relay.operator.selection import Selection
-from relay.rules.times import TimeRange
+from relay.text.times import TimeRange
 
 # How many jobs of all destinations one step scans.
 _WIDTH = 2_000

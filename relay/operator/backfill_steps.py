@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from relay.database.connection.pool import Database
 from relay.errors import StoppedError
 from relay.operator.selection import Selection
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 _POLL_S = 0.05
 # After this time, the operator is told what the backfill waits for.

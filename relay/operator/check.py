@@ -25,7 +25,7 @@ from relay.operator.endpoints import checkup
 from relay.operator.registry import Destinations, RegisteredDestination
 from relay.rules.fingerprints import described
 from relay.rules.signing import public_key
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 _DIFFERENCE = "schema difference"
 _GRANT = "grant the role outbox_relay to this user"

@@ -11,7 +11,7 @@ from relay.operator.jobs import JobDetails, Jobs
 from relay.operator.labels import labelled
 from relay.operator.selection import IndexPosition, Selection, Walk, resolve_range, tenant_walk, walk_of
 from relay.rules.redrive import JobSummary, Report, accepted
-from relay.rules.times import TimeRange
+from relay.text.times import TimeRange
 
 # The count of jobs behind a dead letter stops here; see behind.sql.
 BEHIND_CAP = 100

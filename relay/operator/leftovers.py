@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from relay.operator.status import Status
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 
 @dataclass(frozen=True, slots=True)

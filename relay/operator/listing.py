@@ -18,7 +18,7 @@ from relay.operator.jobs import MOST, REACH
 from relay.operator.labels import labelled
 from relay.operator.payloads import matching_payloads
 from relay.operator.selection import IndexPosition, Selection, reads_by_tenant
-from relay.rules.times import EARLIEST, LATEST, TimeRange
+from relay.text.times import EARLIEST, LATEST, TimeRange
 
 # The statuses of outbox.job, and the index that finds their jobs. Jobs in the others are found by id.
 STATUSES = {

@@ -22,8 +22,8 @@ from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID
 from relay.operator.backfill_state import Backfill
 from relay.operator.backfill_steps import Steps
-from relay.rules.text import counted
-from relay.rules.times import instant
+from relay.text.counts import counted
+from relay.text.times import instant
 
 # How many jobs one step scans, and how many one step of an abort removes.
 _WIDTH = 2_000

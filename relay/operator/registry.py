@@ -19,7 +19,7 @@ from relay.operator.endpoints.oversight import tenant_of
 from relay.operator.leftovers import Inherited, Remaining, remaining
 from relay.operator.status import Forecast, Status, forecast, status
 from relay.rules.discard import rules_of
-from relay.rules.text import escaped
+from relay.text.escaping import escaped
 
 
 @dataclass(frozen=True, slots=True)

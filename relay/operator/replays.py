@@ -14,8 +14,9 @@ from relay.model.notification import Command
 from relay.operator.backfill_state import all_backfills
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection
-from relay.rules.text import counted, escaped
-from relay.rules.times import TimeRange, instant
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import TimeRange, instant
 
 #: Entities with more delivered jobs in the range are refused: one transaction makes all of an entity's jobs due.
 MOST_OF_ONE_ENTITY = 10_000

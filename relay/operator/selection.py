@@ -11,7 +11,7 @@ from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.model.endpoint import ALL_ENDPOINTS, PREFIX
 from relay.rules.redrive import JobSummary
-from relay.rules.times import TimeRange
+from relay.text.times import TimeRange
 
 # How many jobs one statement scans.
 WIDTH = 1_000

@@ -16,7 +16,7 @@ from relay.operator.traffic import Traffic, discarded, recent
 from relay.operator.vacuum import VacuumHolder, vacuum_holder
 from relay.rules import unfinished
 from relay.rules.condition import Condition, obstacle, summarise
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 # The cap of each count in status.sql: for all destinations together, and the minimum for one destination. Each counted
 # row can be on a page of its own, and there are four such counts: with 100 destinations, status.sql reads fewer than

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from relay.database.row import Row
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 # A holder is named when the dead rows make replicas use marks, and otherwise when it has reached one of these ages.
 _HELD_S = 60.0

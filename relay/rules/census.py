@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 # Fewer tenants can fail together by chance. The alert RelayEndpointsFailing has the same rule as `outage`.
 _FEWEST_TENANTS = 5

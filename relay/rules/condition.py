@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any, Literal
 
 from relay.model.claim import Limit
-from relay.rules.times import duration
+from relay.text.times import duration
 
 Breaker = Literal["closed", "half_open", "open", "held"]
 _LIMITS: Mapping[Limit, str] = {

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from relay.model.endpoint import EndpointState
-from relay.rules.times import instant
+from relay.text.times import instant
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ import re
 from decimal import Decimal
 
 from relay.model.filter import Comparison, Exists, Filter, Junction, OneOf, Path, Predicate, Prefix
-from relay.rules.json_text import Number, RepeatedKeys, write_json
+from relay.text.json_text import Number, RepeatedKeys, write_json
 
 MOST_TESTS = 100
 MOST_VALUES = 1_000

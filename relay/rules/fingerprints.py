@@ -14,7 +14,7 @@ from typing import Literal
 
 from relay.model.destination import Destination, PrivateKey
 from relay.model.fleet import Disagreement, Fingerprint
-from relay.rules.times import duration
+from relay.text.times import duration
 
 #: For how many seconds replicas may disagree, as they do during a rollout.
 ROLLOUT_S = 600.0

@@ -23,7 +23,7 @@ from typing import Literal
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
 from relay.model.endpoint import EndpointLabel
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 _DONE = {
     "redrive": "redriven",

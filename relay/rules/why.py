@@ -11,8 +11,8 @@ from relay.rules import endpoint_why
 from relay.rules.condition import Condition, obstacle
 from relay.rules.discard import described
 from relay.rules.endpoint_why import EndpointCondition
-from relay.rules.text import counted
-from relay.rules.times import duration, instant
+from relay.text.counts import counted
+from relay.text.times import duration, instant
 
 _NO_RECORD = "its attempt records have been deleted"
 

@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Iterator
 from typing import Literal
 
-from relay.rules.text import escaped, printable_json
+from relay.text.escaping import escaped, printable_json
 
 LogFormat = Literal["auto", "json", "text"]
 

@@ -12,7 +12,7 @@ from relay.cli.runner import async_command, report_on_error
 from relay.errors import NotFoundError
 from relay.operator.endpoints import history, resending, retrying
 from relay.operator.endpoints.scope import Scope
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 
 @click.command(name="test")

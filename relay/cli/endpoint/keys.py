@@ -9,7 +9,7 @@ from relay.cli.options import dry_run_option, json_option
 from relay.cli.runner import async_command, remark
 from relay.operator.endpoints import rotation
 from relay.operator.endpoints.rekey import rekey as rekey_all
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 
 def _print(current: rotation.CurrentSecret, *, as_json: bool) -> None:

@@ -24,7 +24,8 @@ from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.text import counted, escaped
+from relay.text.counts import counted
+from relay.text.escaping import escaped
 
 
 def _headers(context: click.Context, parameter: click.Parameter, given: tuple[str, ...]) -> dict[str, str] | None:

@@ -11,8 +11,9 @@ from relay.operator.endpoints.history import EndpointJob
 from relay.operator.endpoints.oversight import FoundEndpoint
 from relay.operator.endpoints.rotation import CurrentSecret
 from relay.operator.endpoints.viewing import COUNT_CAP, Endpoint
-from relay.rules.text import counted, escaped
-from relay.rules.times import instant
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import instant
 
 if TYPE_CHECKING:
     from relay.operator.endpoints.trial import Trial  # imports HTTP; see relay.cli.main.run

@@ -14,7 +14,7 @@ from psycopg.pq import Format
 from psycopg.types.array import ListBinaryDumper
 from psycopg.types.numeric import Int8BinaryDumper, Int8Dumper
 
-from relay.rules.times import EARLIEST, LATEST
+from relay.text.times import EARLIEST, LATEST
 
 
 def adapt(connection: AsyncConnection[Any]) -> None:

@@ -10,8 +10,8 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.statements import SQL
-from relay.rules.text import escaped
-from relay.rules.times import instant
+from relay.text.escaping import escaped
+from relay.text.times import instant
 
 # A migration waits for a lock in tries of 400 ms (lock_tables.sql), which a slower poll would miss.
 _POLL_S = 0.1

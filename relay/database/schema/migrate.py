@@ -34,7 +34,8 @@ from relay.database.schema.upgrade import (
 )
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
-from relay.rules.text import counted, escaped
+from relay.text.counts import counted
+from relay.text.escaping import escaped
 
 _LOCK_TIMEOUT_S = 3
 _CONNECT_TIMEOUT_S = 5

@@ -10,7 +10,7 @@ from relay.model.claim import Cursor, FirstDue
 from relay.model.delivery import LARGEST_ID
 from relay.model.marks import FirstPending, Listing, Look, Mark, Unfinished
 from relay.rules.marks import start
-from relay.rules.times import EARLIEST
+from relay.text.times import EARLIEST
 
 #: A mark has the ids of at most so many unfinished jobs.
 MOST_UNFINISHED = 20_000

@@ -17,7 +17,7 @@ from relay.demo.tenants.shop import Shop
 from relay.demo.view import View
 from relay.local.postgres import Postgres
 from relay.local.sandbox import Sandbox
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 KEY_VARIABLE = "DEMO_ENDPOINT_KEY"
 GRACE_S = 60.0

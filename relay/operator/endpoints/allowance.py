@@ -6,8 +6,8 @@ from relay.database.connection.pool import Transaction
 from relay.database.row import Row
 from relay.errors import AllowanceError
 from relay.operator.endpoints.scope import Scope
-from relay.rules.text import counted
-from relay.rules.times import duration
+from relay.text.counts import counted
+from relay.text.times import duration
 
 _PERIOD_S = 3_600.0
 

@@ -4,8 +4,8 @@ from relay.database.connection.pool import Database
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
 from relay.model.endpoint import CatalogueTopic, EndpointPolicy
-from relay.rules.text import escaped
 from relay.rules.topics import patterns_of
+from relay.text.escaping import escaped
 
 
 async def topics(database: Database) -> list[CatalogueTopic]:

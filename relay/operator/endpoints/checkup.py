@@ -11,7 +11,7 @@ from relay.operator.endpoint_summary import summary
 from relay.operator.endpoints import catalogue
 from relay.operator.traffic import recent
 from relay.rules.census import line
-from relay.rules.text import counted
+from relay.text.counts import counted
 
 Verdict = tuple[Literal["ok", "warning", "fault"], str]
 

@@ -14,8 +14,8 @@ from relay.model.delivery import LARGEST_ID
 from relay.operator.endpoints.scope import Scope, check_text
 from relay.operator.jobs import DELIVERIES, readable
 from relay.rules.backoff import schedule_s
-from relay.rules.times import LATEST
 from relay.rules.why import EarlierDelivery
+from relay.text.times import LATEST
 
 EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]
 STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)

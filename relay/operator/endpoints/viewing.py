@@ -13,7 +13,7 @@ from relay.operator.endpoint_rows import EndpointRow, endpoint_rows
 from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
 from relay.rules import endpoint_why
-from relay.rules.json_text import read_json
+from relay.text.json_text import read_json
 
 #: The counts of an endpoint's jobs stop here.
 COUNT_CAP = 1_000

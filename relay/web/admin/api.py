@@ -15,7 +15,7 @@ from starlette.routing import Route
 
 from relay.model.destination import Role
 from relay.operator.traffic import PERIODS
-from relay.rules.json_text import write_json
+from relay.text.json_text import write_json
 from relay.web.admin import deprecated
 from relay.web.admin.access import actor
 from relay.web.admin.guard import ApiHandler, Guard, body

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from relay.operator.configured import DestinationView
 from relay.operator.endpoint_summary import EndpointSummary
 from relay.rules.fingerprints import described
-from relay.rules.text import counted
-from relay.rules.times import duration
+from relay.text.counts import counted
+from relay.text.times import duration
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.service import Overview
 

@@ -9,7 +9,7 @@ from relay.model.discard import REVOCABLE_REASONS
 from relay.operator.dead_letters import Position
 from relay.operator.listing import parse_cursor
 from relay.operator.selection import IndexPosition, Selection
-from relay.rules.times import parse_duration, parse_time
+from relay.text.times import parse_duration, parse_time
 
 FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error")
 JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")

@@ -9,7 +9,7 @@ from relay import __version__
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.dead_letters import BEHIND_CAP
 from relay.rules import census
-from relay.rules.text import by_name, counted
+from relay.text.counts import by_name, counted
 from relay.web.admin import chart
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie

@@ -23,8 +23,8 @@ from relay.database.connection.unstorable import traced_to
 from relay.errors import AllowanceError, InvalidFieldError, NotFoundError, RelayError
 from relay.model.portal import PortalPolicy
 from relay.operator.portal import PortalSessions
-from relay.rules.times import duration
 from relay.telemetry import event
+from relay.text.times import duration
 from relay.web.portal import browser
 from relay.web.portal.rates import Rates
 from relay.web.portal.templating import Templating

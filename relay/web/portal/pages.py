@@ -13,7 +13,7 @@ from relay.errors import InvalidFieldError, RelayError
 from relay.model.endpoint import EndpointPolicy
 from relay.operator.endpoints import viewing
 from relay.operator.endpoints.scope import Scope
-from relay.rules.times import parse_time
+from relay.text.times import parse_time
 from relay.web.portal.templating import Templating
 from relay.web.portal.visit import Visit
 

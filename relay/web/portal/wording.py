@@ -10,9 +10,9 @@ from typing import NamedTuple
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.text import counted
-from relay.rules.times import duration
 from relay.rules.why import EarlierDelivery
+from relay.text.counts import counted
+from relay.text.times import duration
 
 
 class Label(NamedTuple):

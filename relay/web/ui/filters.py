@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 from markupsafe import Markup
 
-from relay.rules import times
-from relay.rules.text import counted
+from relay.text import times
+from relay.text.counts import counted
 
 _MISSING = "–"
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))

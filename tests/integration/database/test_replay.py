@@ -15,7 +15,7 @@ from relay.model.delivery import Job
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.replays import Replay, Replays
 from relay.operator.selection import Selection
-from relay.rules.times import instant
+from relay.text.times import instant
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from relay.config.settings import Settings
-from relay.rules.durations import DURATION
 from relay.rules.filter_syntax import OPERATORS
+from relay.text.durations import DURATION
 from tests.release.chart.helm import CHART
 
 Schema = dict[str, Any]

@@ -13,7 +13,7 @@ from relay.rules import egress
 from relay.rules.classify import classify, requested_wait_s, retry_after_s
 from relay.rules.request import header_fault, valid_traceparent, valid_tracestate
 from relay.rules.signing import secret_bytes
-from relay.rules.times import parse_time
+from relay.text.times import parse_time
 from tests.stress.fuzz.case import came_to, texts
 
 _DIGITS = st.from_regex(r"[0-9]{1,12}", fullmatch=True)

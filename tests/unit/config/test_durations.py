@@ -3,7 +3,7 @@
 import pytest
 
 from relay.config import Settings
-from relay.rules.times import parse_duration
+from relay.text.times import parse_duration
 from tests.unit.config.conftest import Load, Refused
 
 DURATIONS = {"30s": 30, "5m": 300, "1h": 3_600, "7d": 604_800, "2w": 1_209_600, "250ms": 0.25, "86400s": 86_400}

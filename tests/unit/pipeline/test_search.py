@@ -6,7 +6,7 @@ import pytest
 
 from relay.model.claim import START, Capacity, Cursor, FirstDue, Range, Scanned
 from relay.pipeline.claim.search import WIDEST, Search
-from relay.rules.times import EARLIEST
+from relay.text.times import EARLIEST
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CAPACITY = Capacity(8, 4)

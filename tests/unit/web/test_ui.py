@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from relay.rules.times import LATEST
+from relay.text.times import LATEST
 from relay.web.ui.environment import environment
 from relay.web.ui.filters import count, relative
 

@@ -11,8 +11,8 @@ from starlette.requests import Request
 from relay.errors import InvalidFieldError
 from relay.model.destination import Role
 from relay.operator.endpoints.changes import Fields
-from relay.rules.json_text import Number, RepeatedKeys, read_json, write_json
-from relay.rules.times import parse_time
+from relay.text.json_text import Number, RepeatedKeys, read_json, write_json
+from relay.text.times import parse_time
 
 # For each type of a JSON schema, the types of Python's parser and the words for an error.
 _TYPES: dict[str, tuple[tuple[type, ...], str]] = {

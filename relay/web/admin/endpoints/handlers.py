@@ -22,7 +22,7 @@ from relay.operator.endpoints import (
 )
 from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.scope import Scope, check_text
-from relay.rules.json_text import read_json
+from relay.text.json_text import read_json
 from relay.web.admin.endpoints.call import Call
 from relay.web.admin.service import AdminService
 

@@ -1,25 +1,10 @@
-"""How counts and foreign text appear in messages."""
+"""How foreign text appears in messages."""
 
 import json
 
 import pytest
 
-from relay.rules.text import counted, printable_json
-
-
-@pytest.mark.parametrize(
-    ("number", "text"), [(0, "0 jobs"), (1, "1 job"), (2, "2 jobs"), (1_000, "1,000 jobs"), (200, "200+ jobs")]
-)
-def test_only_a_count_of_one_is_singular(number: int, text: str) -> None:
-    assert counted(number, "job", cap=200 if number == 200 else None) == text
-
-
-def test_a_count_of_one_or_more_is_plural() -> None:
-    assert counted(1, "job", cap=1) == "1+ jobs"
-
-
-def test_a_noun_can_have_an_irregular_plural() -> None:
-    assert [counted(number, "entity", "entities") for number in (1, 2)] == ["1 entity", "2 entities"]
+from relay.text.escaping import printable_json
 
 
 def test_printable_json_keeps_the_value_of_every_character() -> None:

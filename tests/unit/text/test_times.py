@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from relay.rules.times import EARLIEST, LATEST, TimeRange, duration, parse_time
+from relay.text.times import EARLIEST, LATEST, TimeRange, duration, parse_time
 
 
 @pytest.mark.parametrize(

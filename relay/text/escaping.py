@@ -1,25 +1,10 @@
-"""How counts and foreign text appear in messages."""
+"""How foreign text appears in messages, so that a terminal interprets none of it."""
 
 import json
 import re
-from collections.abc import Mapping
 
 # JSON text has the controls below a space only as white space between its values.
 _DELETE_OR_NOT_ASCII = re.compile(r"[^\x00-\x7e]+")
-
-
-def counted(number: int, noun: str, plural: str = "", *, cap: int | None = None) -> str:
-    """Returns `1 job`, `2,000 jobs`, or `200+ jobs` for a count that stopped at a cap of 200.
-
-    `plural` is for nouns that do not take an s.
-    """
-    more = "+" if cap is not None and number >= cap else ""
-    return f"{number:,}{more} {noun if number == 1 and not more else plural or f'{noun}s'}"
-
-
-def by_name(counts: Mapping[str, int]) -> str:
-    """Returns counts as `billing 2, search 1`."""
-    return ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
 
 
 def escaped(text: str) -> str:

@@ -3,8 +3,7 @@
 import re
 from typing import Literal
 
-from relay.model.destination import Tls
-from relay.rules.encoding import BOM, encoding_of
+from relay.text.encoding import BOM, encoding_of
 
 Kind = Literal["certificate", "private key", "revocation list"]
 
@@ -14,16 +13,6 @@ _LABELS: dict[Kind, str] = {"certificate": "CERTIFICATE", "private key": "PRIVAT
 _BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
 # DER and PKCS #12 begin with a SEQUENCE that has a long or an indefinite length.
 _BINARY = re.compile(rb"\x30[\x80-\x84]")
-
-
-def files_of(tls: Tls) -> list[tuple[str, Kind]]:
-    """Return each file of a destination with what it must contain. Without a key's file, the certificate's has both."""
-    wanted: list[tuple[str | None, Kind]] = [
-        (tls.ca_file, "certificate"),
-        (tls.client_certificate_file, "certificate"),
-        (tls.client_key_file or tls.client_certificate_file, "private key"),
-    ]
-    return [(file, kind) for file, kind in wanted if file]
 
 
 def has_block(data: bytes, kind: Kind) -> bool:

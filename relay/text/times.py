@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 
-from relay.rules.durations import duration_s
+from relay.text.durations import duration_s
 
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
