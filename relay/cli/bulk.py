@@ -15,7 +15,7 @@ from relay.operator.bulk import Bulk
 from relay.operator.dead_letters import DeadLetters, leaves_out_endpoints
 from relay.operator.registry import Destinations
 from relay.operator.selection import Selection, resolve_range
-from relay.rules.redrive import Report
+from relay.rules.operations.report import Report
 from relay.text.counts import counted
 from relay.text.times import TimeRange
 

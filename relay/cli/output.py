@@ -18,7 +18,8 @@ from relay.operator.route import Routed
 from relay.operator.tail import EndedAttempt
 from relay.operator.timeline import Moment
 from relay.rules.discard import described
-from relay.rules.redrive import JobSummary, Report
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
 from relay.rules.why import FailedAttempt, JobState
 from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped, printable_json

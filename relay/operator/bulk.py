@@ -14,7 +14,8 @@ from relay.database.store.bisect import Apply, bisect
 from relay.database.store.rows import as_jsonb
 from relay.errors import StoppedError
 from relay.operator.selection import IndexPosition, Selection, Walk
-from relay.rules.redrive import JobSummary, Report, explain
+from relay.rules.operations.report import Report, explain
+from relay.rules.operations.summary import JobSummary
 
 _BATCH = 100
 

@@ -6,7 +6,9 @@ from typing import Unpack
 from relay.operator.backfill_state import being_backfilled
 from relay.operator.bulk import Bulk, How, discard_jobs
 from relay.operator.selection import IndexPosition, Selection, Walk, tenant_walk, walk_of
-from relay.rules.redrive import CANCELLABLE, JobSummary, Report, cancellable
+from relay.rules.operations.cancel import CANCELLABLE, cancellable
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
 
 # The count of running jobs stops here; see count_running.sql.
 _RUNNING_CAP = 1_000

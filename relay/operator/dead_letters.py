@@ -10,7 +10,9 @@ from relay.operator.bulk import Bulk, How, discard_jobs, make_due
 from relay.operator.jobs import JobDetails, Jobs
 from relay.operator.labels import labelled
 from relay.operator.selection import IndexPosition, Selection, Walk, resolve_range, tenant_walk, walk_of
-from relay.rules.redrive import JobSummary, Report, accepted
+from relay.rules.operations.redrive import accepted
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
 from relay.text.times import TimeRange
 
 # The count of jobs behind a dead letter stops here; see behind.sql.

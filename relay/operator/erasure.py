@@ -8,7 +8,9 @@ from relay.database.statements import Parameters
 from relay.database.store import lanes
 from relay.operator.bulk import Bulk, Changed, How
 from relay.operator.selection import IndexPosition, Selection, Walk, walk_of
-from relay.rules.redrive import JobSummary, Report, erasable
+from relay.rules.operations.erase import erasable
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
 
 # How many rows one statement scans.
 _WIDTH = 10_000

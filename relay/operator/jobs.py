@@ -18,7 +18,7 @@ from relay.operator.endpoint_rows import endpoint_rows
 from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
 from relay.rules.endpoint_why import EndpointCondition
-from relay.rules.redrive import CANCELLABLE
+from relay.rules.operations.cancel import CANCELLABLE
 from relay.rules.why import (
     DisabledEndpoint,
     EarlierDelivery,

@@ -5,7 +5,8 @@ from typing import Unpack
 
 from relay.operator.bulk import Bulk, How, make_due
 from relay.operator.selection import WIDTH, Selection, Walk, tenant_walk
-from relay.rules.redrive import Report, retryable, waits_for_retry
+from relay.rules.operations.report import Report
+from relay.rules.operations.retry import retryable, waits_for_retry
 
 
 class Retries(Bulk):

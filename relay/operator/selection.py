@@ -10,7 +10,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.model.endpoint import ALL_ENDPOINTS, PREFIX
-from relay.rules.redrive import JobSummary
+from relay.rules.operations.summary import JobSummary
 from relay.text.times import TimeRange
 
 # How many jobs one statement scans.

@@ -29,7 +29,8 @@ from relay.operator.replays import Plan, Replay
 from relay.operator.route import Routed
 from relay.operator.status import Forecast
 from relay.operator.traffic import Step
-from relay.rules.redrive import JobSummary, Report
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
 from relay.web.admin.local import Minute
 from relay.web.admin.service import JobView, Overview
 

@@ -31,7 +31,8 @@ from relay.operator.status import LiveReplica, WaitingLane
 from relay.operator.tail import EndedAttempt, newest
 from relay.operator.traffic import Step, traffic
 from relay.operator.vacuum import VacuumHolder
-from relay.rules.redrive import JobSummary, Report
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import DUE, chosen, selection
 from relay.web.admin.tenants import Tenants

@@ -5,7 +5,7 @@ from relay.database.store.jobs import Store
 from relay.model.delivery import Job
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.selection import Selection
-from relay.rules.redrive import Report
+from relay.rules.operations.report import Report
 from tests.integration.database.jobs import claim, done
 
 EXPIRED = "locked_until = now() - interval '1 s'"

@@ -1,0 +1,1 @@
+"""Which jobs an operator may redrive, discard, retry, cancel or erase, and the report of what was done."""
