@@ -22,6 +22,22 @@ theme:
 
 plugins:
   - search
+  # Errors, alert rules and examples of earlier releases name these pages.
+  - redirects:
+      redirect_maps:
+        docs/admin.md: docs/operate/dashboard.md
+        docs/cli.md: docs/reference/cli.md
+        docs/configuration.md: docs/reference/configuration.md
+        docs/events.md: docs/operate/events.md
+        docs/kubernetes.md: docs/deploy/kubernetes.md
+        docs/metrics.md: docs/reference/metrics.md
+        docs/operations.md: docs/operate/alerts.md
+        docs/producers/python.md: docs/produce/python.md
+        docs/questions.md: docs/concepts.md
+        docs/receivers.md: docs/receive/README.md
+        docs/receivers/python.md: docs/receive/python.md
+        docs/testing.md: docs/produce/testing.md
+        docs/tracing.md: docs/operate/tracing.md
 
 markdown_extensions:
   - tables

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.plugins import event_priority
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).parents[2]
@@ -33,6 +34,7 @@ def _expand(entries: list[Any], listed: set[str]) -> list[Any]:
     return expanded
 
 
+@event_priority(100)  # the plugin `redirects` must see the pages
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Replaces the files of `docs_dir`, and keeps those of the theme."""
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
