@@ -77,7 +77,8 @@ class Endpoints:
             dispatcher=self.dispatcher,
             flag=flag,
             polls=False,
-            wake_loop=lambda loop: wake_loop("endpoint_claim" if loop == "claim" else loop),
+            wake_claim=lambda: wake_loop("endpoint_claim"),
+            wake_scout=lambda: wake_loop("scout"),
             clock=time.monotonic,
             rng=rng,
         )

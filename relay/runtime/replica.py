@@ -138,7 +138,8 @@ class Replica:
             settings.replica,
             dispatcher=self._dispatcher,
             flag=flag,
-            wake_loop=self.wake,
+            wake_claim=lambda: self.wake("claim"),
+            wake_scout=lambda: self.wake("scout"),
             clock=time.monotonic,
             rng=rng,
         )

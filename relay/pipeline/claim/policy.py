@@ -40,7 +40,7 @@ class ClaimPolicy:
 
     Without `polls`, claims never repeat for jobs that may have arrived. That is for endpoints, which are too many.
 
-    `wake_loop` wakes the loop "claim" or "scout", and `clock` returns monotonic seconds.
+    `wake_claim` and `wake_scout` wake those two loops, and `clock` returns monotonic seconds.
     """
 
     def __init__(
@@ -50,7 +50,8 @@ class ClaimPolicy:
         *,
         dispatcher: Capacities,
         flag: IdleFlag,
-        wake_loop: Callable[[str], None],
+        wake_claim: Callable[[], None],
+        wake_scout: Callable[[], None],
         clock: Callable[[], float],
         rng: random.Random,
         polls: bool = True,
@@ -59,7 +60,8 @@ class ClaimPolicy:
         self._destinations = destinations
         self._poll_s = replica.poll_s
         self._dispatcher = dispatcher
-        self._wake_loop = wake_loop
+        self._wake_claim = wake_claim
+        self._wake_scout = wake_scout
         self._clock = clock
         self._rng = rng
         self._flag = flag
@@ -82,7 +84,7 @@ class ClaimPolicy:
         """Handles a NOTIFY that announces a job. Its payload is the job's destination, or `Command.SCOUT`."""
         self._flag.count_notify(self._clock())
         if payload == Command.SCOUT:
-            self._wake_loop("scout")
+            self._wake_scout()
         else:
             self.wake(payload)
 
@@ -127,11 +129,11 @@ class ClaimPolicy:
                 self._schedules[name] = self._active[name] = Schedule(self._poll_s)
             elif self._schedules[name].parked:
                 self.wake(name)  # its new settings may allow more
-        self._wake_loop("claim")
+        self._wake_claim()
 
     def _activate(self, name: str, schedule: Schedule) -> None:
         self._active[name] = schedule
-        self._wake_loop("claim")
+        self._wake_claim()
 
     # The scout's polls
 
@@ -350,4 +352,4 @@ class ClaimPolicy:
         """Records the new value of the idle flag. Once it is lowered, only the scout finds new jobs."""
         self._flag.written(self._clock(), idle=idle)
         if not idle:
-            self._wake_loop("scout")
+            self._wake_scout()

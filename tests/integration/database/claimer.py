@@ -27,7 +27,8 @@ class SlotClaimer:
             ReplicaSection(poll_s=600.0, notify=False),
             dispatcher=self,
             flag=IdleFlag(notify=False, hears=lambda: False),
-            wake_loop=lambda _name: None,
+            wake_claim=lambda: None,
+            wake_scout=lambda: None,
             clock=time.monotonic,
             rng=random.Random(1),
         )

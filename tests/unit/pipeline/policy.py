@@ -44,7 +44,8 @@ class Surroundings:
             ReplicaSection(poll_s=self.poll_s, idle_poll_s=5.0, notify=self.notify),
             dispatcher=self,
             flag=IdleFlag(notify=self.notify, hears=lambda: self.hears),
-            wake_loop=lambda name: self.woken.update([name]),
+            wake_claim=lambda: self.woken.update(["claim"]),
+            wake_scout=lambda: self.woken.update(["scout"]),
             clock=lambda: self.now_s,
             rng=random.Random(1),
         )
