@@ -10,7 +10,7 @@ from relay.config.sections import RetentionSection
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.store.discards import Discards
-from relay.database.store.jobs import Store
+from relay.database.store.repair import unblock_lanes
 from relay.model.discard import Discard
 from relay.model.endpoint import EndpointPolicy
 from relay.operator.endpoints import backlog
@@ -29,7 +29,6 @@ class EndpointKeeper:
     def __init__(
         self,
         database: Database,
-        store: Store,
         discards: Discards,
         policy: EndpointPolicy,
         retention: Callable[[], RetentionSection],
@@ -38,7 +37,6 @@ class EndpointKeeper:
         rng: random.Random,
     ) -> None:
         self._database = database
-        self._store = store
         self._discards = discards
         self._policy = policy
         self._retention = retention
@@ -71,7 +69,7 @@ class EndpointKeeper:
             [jobs] = await self._database.transact(("endpoint_waiting", {"name": name, "limit": _BATCH}))
             changed = len(await self._discards.end([Discard(id_, name, key, "endpoint deleted") for id_, key in jobs]))
         else:
-            changed = await self._store.unblock_lanes([name], limit=_BATCH) if on_dead == "skip" else 0
+            changed = await unblock_lanes(self._database, [name], limit=_BATCH) if on_dead == "skip" else 0
         if not changed:
             await self._database.transact(("endpoint_chore_done", {"name": name, "added": added}))
             self._chores_up_to = name

@@ -10,7 +10,8 @@ from functools import partial
 from typing import Protocol
 
 from relay.config.sections import RetentionSection
-from relay.database.store.jobs import Store
+from relay.database.connection.pool import Database
+from relay.database.store.retention import retain_attempts, retain_dead, retain_jobs
 from relay.model.claim import Deleted
 from relay.model.served import ServedDestinations
 from relay.rules.cooldown import rest_s
@@ -61,14 +62,14 @@ class Retainer:
 
     def __init__(
         self,
-        store: Store,
+        database: Database,
         destinations: ServedDestinations,
         retention: Callable[[], RetentionSection],
         *,
         wake: Callable[[str], None],
         rng: random.Random,
     ) -> None:
-        self._store = store
+        self._database = database
         self._destinations = destinations
         self._retention = retention
         self._wake = wake
@@ -88,12 +89,13 @@ class Retainer:
         for each in self._destinations.values():
             if each.retention.done_s is not None and each.retention.done_s < retention.done_s:
                 shorter.setdefault(each.retention.done_s, []).append(each.name)
+        delete_jobs = partial(retain_jobs, self._database)
         self._deletions = (
-            _Deletion(self._store.retain_jobs, retention.done_s, retention.batch),
-            _Deletion(self._store.retain_attempts, retention.attempt_s, retention.batch),
+            _Deletion(delete_jobs, retention.done_s, retention.batch),
+            _Deletion(partial(retain_attempts, self._database), retention.attempt_s, retention.batch),
             # These also read the jobs that other destinations keep, so they do it once.
             *(
-                _Deletion(partial(self._store.retain_jobs, destinations=names), age_s, retention.batch, restarts=False)
+                _Deletion(partial(delete_jobs, destinations=names), age_s, retention.batch, restarts=False)
                 for age_s, names in shorter.items()
             ),
         )
@@ -111,7 +113,7 @@ class Retainer:
         return pause_s * self._rng.uniform(0.8, 1.2)
 
     async def _delete_dead(self, age_s: float) -> bool:
-        deleted = await self._store.retain_dead(age_s, limit=min(self._retention().batch, _DEAD_AT_ONCE))
+        deleted = await retain_dead(self._database, age_s, limit=min(self._retention().batch, _DEAD_AT_ONCE))
         for destination, jobs in sorted(deleted.items()):
             event(logging.WARNING, "dead_letters_deleted", destination=destination, jobs=jobs, older_than_s=age_s)
             self._wake(destination)

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from relay.config.sections import RetentionSection
+from relay.database.store import events, repair
 from relay.database.store.endpoints import FIRST
 from relay.database.store.jobs import Store
 from relay.model.claim import Reclaimed
@@ -55,6 +56,7 @@ class Sweeper:
     ) -> None:
         self._endpoints = [] if endpoints is None else [replace(endpoints, name=PREFIX)]
         self._store = store
+        self._database = store.database
         self._destinations = destinations
         self._retention = retention
         self._from_mark = from_mark
@@ -107,11 +109,12 @@ class Sweeper:
         stranded, self._repaired_up_to = await self._repair()
         self._report_repaired(stranded)
         skipping = [each.name for each in self._served() if each.on_dead == "skip"]
-        unblocked = await self._store.unblock_lanes(skipping, limit=self._retention().batch) if skipping else 0
+        batch = self._retention().batch
+        unblocked = await repair.unblock_lanes(self._database, skipping, limit=batch) if skipping else 0
         if unblocked:
             event(logging.INFO, "standing_lanes_released", lanes=unblocked)
-        self._reported_up_to = await self._store.report_blocked(
-            self._served(), self._reported_up_to, limit=_LANES_AT_ONCE
+        self._reported_up_to = await events.report_blocked(
+            self._database, self._served(), self._reported_up_to, limit=_LANES_AT_ONCE
         )
         more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
         return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
@@ -119,7 +122,9 @@ class Sweeper:
     async def repair_endpoints(self) -> float:
         """Advances stranded lanes of endpoints. It never hurries, since endpoints in an outage may have millions."""
         after, began_s = (self._endpoints_up_to if self._endpoints_up_to[0] else (FIRST, "")), time.monotonic()
-        stranded, self._endpoints_up_to = await self._store.repair_stranded(after, limit=_LANES_AT_ONCE, endpoints=True)
+        stranded, self._endpoints_up_to = await repair.repair_stranded(
+            self._database, after, limit=_LANES_AT_ONCE, endpoints=True
+        )
         self._report_repaired(stranded)
         return self._jittered(max(6 * self._retention().sweep_s, _FULL_PASS_FACTOR * (time.monotonic() - began_s)))
 
@@ -151,8 +156,9 @@ class Sweeper:
 
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
         if (listing := await self._from_mark(0.0)) is None:
-            return await self._store.repair_stranded(self._repaired_up_to, limit=_LANES_AT_ONCE)
-        return await self._store.repair(unfinished.stranded(listing.jobs)[:_LANES_AT_ONCE]), ("", "")
+            return await repair.repair_stranded(self._database, self._repaired_up_to, limit=_LANES_AT_ONCE)
+        stranded = unfinished.stranded(listing.jobs)[:_LANES_AT_ONCE]
+        return await repair.unblock_stranded(self._database, stranded), ("", "")
 
     def _served(self) -> list[Destination]:
         return list(self._destinations.values())

@@ -179,7 +179,7 @@ class Replica:
             endpoints=policy.template if policy else None,
         )
         discarder = Discarder(discards, self.destinations, self._retention, rng=rng)
-        retainer = Retainer(self._store, self.destinations, self._retention, wake=self._wake_destination, rng=rng)
+        retainer = Retainer(database, self.destinations, self._retention, wake=self._wake_destination, rng=rng)
         #: Reads the gauges that need a query, and compares the schema.
         self.sampler = Sampler(
             database,
@@ -229,7 +229,7 @@ class Replica:
                 congested=lambda: endpoint_sender.handshakes.waiting > 0,
                 rng=rng,
             )
-            keeper = EndpointKeeper(database, self._store, discards, policy, self._retention, actor=locked_by, rng=rng)
+            keeper = EndpointKeeper(database, discards, policy, self._retention, actor=locked_by, rng=rng)
             steps |= {
                 "endpoint_claim": self._settler.hold_back(self._endpoints.claim),
                 "endpoint_scout": self._endpoints.scout,

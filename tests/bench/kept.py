@@ -21,7 +21,6 @@ from typing import NamedTuple
 
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
 from relay.local.sandbox import Sandbox
 from relay.maintenance.retention import Retainer
 from relay.model.served import ServedDestinations
@@ -85,9 +84,10 @@ async def measure(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], floa
     costs: dict[str, list[Cost]] = {"none": [], "kept": [], "deleted meanwhile": []}
     deleting_s = 0.0
     async with Database(kept.dsn, name="retention", pool_size=1) as database:
-        store = Store(database, locked_by="retention", lease_s=60.0)
         retention = RetentionSection(done_s=3_600)
-        retainer = Retainer(store, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1))
+        retainer = Retainer(
+            database, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1)
+        )
 
         async def delete() -> None:
             while True:

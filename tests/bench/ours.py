@@ -19,7 +19,7 @@ import psycopg
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_jobs
 from tests.bench.peers.verbs import Job, Put, obey
 from tests.bench.rig import NAME
 
@@ -68,10 +68,9 @@ async def retain(dsn: str) -> None:
     """Deletes the delivered jobs as a replica's retention does, without its pauses."""
     batch = RetentionSection().batch
     async with Database(dsn, name="retention", pool_size=1) as database:
-        store = Store(database, locked_by="retention", lease_s=60.0)
-        deleted = await store.retain_jobs(0.0, limit=batch)
+        deleted = await retain_jobs(database, 0.0, limit=batch)
         while deleted.rows == batch:
-            deleted = await store.retain_jobs(0.0, limit=batch, after=deleted.up_to)
+            deleted = await retain_jobs(database, 0.0, limit=batch, after=deleted.up_to)
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ import psycopg
 from relay.database.connection.pool import Database
 from relay.database.store import rows
 from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_jobs
 from relay.local.sandbox import Sandbox
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
@@ -215,7 +216,7 @@ async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, k
         assert len(claimed) == _CHUNK
         await store.settle([Settlement(job, "done") for job in claimed])
         if keep_done:
-            assert (await store.retain_jobs(0.0, limit=_CHUNK)).rows == _CHUNK
+            assert (await retain_jobs(store.database, 0.0, limit=_CHUNK)).rows == _CHUNK
 
 
 async def _turn_over(rig: Rig, live: int, turns: int, *, keep_done: bool) -> tuple[list[dict[str, int]], float]:

@@ -1,12 +1,10 @@
-"""The pipeline's statements: one method for each, with values as arguments and results."""
+"""The statements that find due jobs, and that take, renew and end their leases. Arguments and results are values."""
 
 import contextlib
 import itertools
 import time
-from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
 
 from relay.database.connection.faults import CONFLICTS, lacks_memory
 from relay.database.connection.pool import Database
@@ -14,7 +12,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.database.store import lanes, rows
 from relay.database.store.bisect import bisect
-from relay.model.claim import Claimed, Deleted, FirstDue, Range, Reclaimed, Settled
+from relay.model.claim import Claimed, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy
@@ -45,7 +43,7 @@ class Store:
         on_unread: Callable[[str], None] = lambda _locked_by: None,
     ) -> None:
         self._on_unread = on_unread
-        self._database = database
+        self.database = database
         self._endpoints = endpoints
         #: Whether delivered jobs stay in the table.
         self.keep_done = keep_done
@@ -63,7 +61,7 @@ class Store:
 
         async def execute(lease: Parameters, *, narrow: bool) -> list[Row]:
             parameters = {**rows.claim_parameters(ranges, narrow=narrow), **lease}
-            [found] = await self._database.transact(("claim", parameters))
+            [found] = await self.database.transact(("claim", parameters))
             return found
 
         return await self._claim(execute, payload_bytes)
@@ -76,7 +74,7 @@ class Store:
         left: dict[str, int | None] = {}
 
         async def execute(lease: Parameters, *, narrow: bool) -> list[Row]:
-            async with self._database.transaction(patient=False) as transaction:
+            async with self.database.transaction(patient=False) as transaction:
                 names = [name for (name,) in await transaction.fetch("total_locks", {"names": list(totals)})]
                 limits = {"names": names, "totals": [totals[name] for name in names]}
                 left.update({**dict.fromkeys(totals), **dict(await transaction.fetch("total_left", limits))})
@@ -94,7 +92,7 @@ class Store:
         with self._lease() as locked_by:
             sent_s = time.monotonic()
             claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self.lease_s}
-            [found] = await self._database.transact(("claim_few", claim))
+            [found] = await self.database.transact(("claim_few", claim))
             return rows.claimed_few(found, locked_by, sent_s, width=width)
 
     async def _claim(self, execute: Callable[..., Awaitable[Sequence[Row]]], payload_bytes: int) -> Claimed:
@@ -115,13 +113,17 @@ class Store:
 
         The seconds are infinite if no job is scheduled. Paused destinations are left out, as are the `known` ones.
         """
-        [found] = await self._database.transact(("first_due", {"known": list(known)}))
+        [found] = await self.database.transact(("first_due", {"known": list(known)}))
         return rows.first_due(found)
 
     async def newest_due(self, *, limit: int) -> list[str]:
         """Returns the destinations that have a due job among the newest `limit` jobs, unless they are paused."""
-        [found] = await self._database.transact(("newest_due", {"limit": limit}))
+        [found] = await self.database.transact(("newest_due", {"limit": limit}))
         return [name for (name,) in found]
+
+    async def set_idle(self, *, idle: bool) -> None:
+        """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""
+        await self.database.transact(("idle", {"idle": idle}))
 
     async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
         """Writes outcomes and advances their lanes, in one transaction and one round trip.
@@ -144,7 +146,7 @@ class Store:
         advance = [("settle_lanes", lanes_touched)] if touched else []
         if any(s.discard for s in batch):
             sent_s, discards = time.monotonic(), rows.discarded_parameters(batch, patient=patient)
-            ours, *found = await self._database.transact(("settle_discarded", discards), *advance)
+            ours, *found = await self.database.transact(("settle_discarded", discards), *advance)
             return rows.with_discarded(rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s), ours)
         written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
         outcomes = {**written, **rows.failure_parameters(batch), "replica": self._replica}
@@ -159,7 +161,7 @@ class Store:
         # Before the lanes advance, so that a job which starts there gets the endpoint's new version.
         health = self._endpoint_outcomes(settlements)
         sent_s = time.monotonic()
-        ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *wakes)
+        ours, *found = await self.database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *wakes)
         probe_in_s = found.pop(0)[0].probe_in_s if health else None
         settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s)
         return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)
@@ -175,16 +177,16 @@ class Store:
         Ids in neither set have a locked row, and can be tried again.
         """
         leases = rows.token_parameters(tokens)
-        [extended] = await self._database.transact(("renew", {**leases, "lease_s": self.lease_s}))
+        [extended] = await self.database.transact(("renew", {**leases, "lease_s": self.lease_s}))
         renewed = {id_ for (id_,) in extended}
         if len(renewed) == len(tokens):
             return renewed, set()
-        [lost] = await self._database.transact(("lost_leases", leases))
+        [lost] = await self.database.transact(("lost_leases", leases))
         return renewed, {id_ for (id_,) in lost}
 
     async def unread(self, locked_by: Sequence[str]) -> list[Job]:
         """Returns the jobs that these statements have started, without their content: they can only be released."""
-        [found] = await self._database.transact(("unread", {"locked_by": list(locked_by)}))
+        [found] = await self.database.transact(("unread", {"locked_by": list(locked_by)}))
         return [rows.without_content(row) for row in found]
 
     async def expired_leases(self, destinations: Sequence[Destination], *, limit: int) -> tuple[list[Token], float]:
@@ -193,14 +195,14 @@ class Store:
         Also returns for how many seconds no lease can expire: a third of a lease if no job is running, otherwise 0.
         """
         parameters = {"destinations": [each.name for each in destinations], "limit": limit}
-        [found] = await self._database.transact(("expired_leases", parameters))
+        [found] = await self.database.transact(("expired_leases", parameters))
         if found == [(None, None, None)]:
             return [], self.lease_s / 3
         return [(id_, claims, locked_by) for id_, claims, locked_by in found], 0.0
 
     async def still_expired(self, ids: Sequence[int]) -> list[Token]:
         """Returns the claims of those of these jobs whose lease is expired and whose row is not locked."""
-        [found] = await self._database.transact(("still_expired", {"ids": list(ids)})) if ids else [[]]
+        [found] = await self.database.transact(("still_expired", {"ids": list(ids)})) if ids else [[]]
         return [(id_, claims, locked_by) for id_, claims, locked_by in found]
 
     async def reclaim(self, destinations: Sequence[Destination], expired: Collection[Token]) -> list[Reclaimed]:
@@ -208,7 +210,7 @@ class Store:
         policy = {**rows.policy_parameters(destinations), "lease_s": self.lease_s}
 
         async def reclaim_some(some: Sequence[Token], *, patient: bool) -> list[Reclaimed]:
-            async with self._database.transaction(patient=patient) as transaction:
+            async with self.database.transaction(patient=patient) as transaction:
                 found = await transaction.fetch("reclaim", {**rows.token_parameters(some), **policy})
                 reclaimed = [row.into(Reclaimed) for row in found]
                 if dead := [job.id for job in reclaimed if job.status == "dead"]:
@@ -218,97 +220,6 @@ class Store:
             return reclaimed
 
         return await bisect(sorted(expired), reclaim_some)
-
-    async def repair_stranded(
-        self, after: lanes.Lane, *, limit: int, endpoints: bool = False
-    ) -> tuple[list[lanes.Lane], lanes.Lane]:
-        """Checks up to `limit` lanes after the lane `after`, and unblocks those that are stranded.
-
-        These are either those of configured destinations, or those of `endpoints`.
-        Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
-        """
-        destination, entity_key = after
-        parameters = {"after_destination": destination, "after_entity_key": entity_key, "limit": limit}
-        [found] = await self._database.transact(("stranded", {**parameters, "endpoints": endpoints}))
-        repaired = await self.repair([(row.destination, row.entity_key) for row in found if row.stranded])
-        return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
-
-    async def repair(self, stranded: Sequence[lanes.Lane]) -> list[lanes.Lane]:
-        """Unblocks those of these lanes that are still stranded, and returns them."""
-
-        async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
-            async with self._database.transaction(patient=patient) as transaction:
-                return sorted(await lanes.unblock(transaction, some))
-
-        return await bisect(stranded, unblock)
-
-    async def report_blocked(
-        self, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int
-    ) -> tuple[str, int]:
-        """Writes events about dead jobs that have held back others for too long: at most `limit`, after job `after`.
-
-        Returns the job after which to continue; ("", 0) is the start.
-        """
-        after_destination, after_id = after
-        parameters = {
-            "destinations": [each.name for each in destinations],
-            "blocked_after_s": [each.blocked_after_s for each in destinations],
-            "after_destination": after_destination,
-            "after_id": after_id,
-            "limit": limit,
-        }
-        [[last]] = await self._database.transact(("blocked_events", parameters))
-        return last.destination or "", last.id or 0
-
-    async def unblock_lanes(self, destinations: Sequence[str], *, limit: int) -> int:
-        """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
-
-        Handles at most `limit` dead jobs, and returns their number. Locked lanes are left for a later call.
-        """
-        parameters = {"destinations": list(destinations), "limit": limit}
-        [blocking] = await self._database.transact(("blocking_dead", parameters))
-
-        async def unblock(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
-            # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
-            touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
-            async with lanes.locked(self._database, touched, patient=patient) as transaction:
-                return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
-
-        return len(await bisect([row.into(rows.DeadJob) for row in blocking], unblock))
-
-    async def retain_jobs(
-        self, age_s: float, *, limit: int, after: datetime | None = None, destinations: Sequence[str] = ()
-    ) -> Deleted:
-        """Deletes at most `limit` done and discarded jobs that are older than `age_s` and finished after `after`.
-
-        If `destinations` are given, it reads the next `limit` finished jobs of all destinations, and deletes those
-        that belong to the given ones. The result then counts the jobs that were read.
-        """
-        return await self._retain("retain_own" if destinations else "retain_jobs", age_s, limit, after, destinations)
-
-    async def retain_attempts(self, age_s: float, *, limit: int, after: datetime | None = None) -> Deleted:
-        """Deletes at most `limit` failed attempts that are older than `age_s`, starting at the time `after`."""
-        return await self._retain("retain_attempts", age_s, limit, after, ())
-
-    async def _retain(self, name: str, age_s: float, limit: int, after: datetime | None, of: Sequence[str]) -> Deleted:
-        parameters = {"age_s": float(age_s), "limit": limit, "after": after, "destinations": list(of)}
-        [[row]] = await self._database.transact((name, parameters))
-        return row.into(Deleted)
-
-    async def retain_dead(self, age_s: float, *, limit: int) -> Counter[str]:
-        """Deletes at most `limit` dead jobs older than `age_s` and unblocks their lanes. Counts them by destination.
-
-        Locked jobs and lanes are left for a later call.
-        """
-        [old] = await self._database.transact(("old_dead", {"age_s": float(age_s), "limit": limit}))
-
-        async def delete(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
-            holding = {job.id: (job.destination, job.entity_key) for job in some if job.entity_key is not None}
-            ids = {"ids": [job.id for job in some], "holding_ids": list(holding)}
-            async with lanes.locked(self._database, set(holding.values()), patient=patient) as transaction:
-                return await transaction.fetch("retain_dead", {**ids, "age_s": float(age_s)})
-
-        return Counter(destination for (destination,) in await bisect([row.into(rows.DeadJob) for row in old], delete))
 
     @contextlib.contextmanager
     def _lease(self) -> Iterator[str]:
@@ -320,7 +231,3 @@ class Store:
             if lacks_memory(error):
                 self._on_unread(locked_by)
             raise
-
-    async def set_idle(self, *, idle: bool) -> None:
-        """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""
-        await self._database.transact(("idle", {"idle": idle}))

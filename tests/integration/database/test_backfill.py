@@ -12,6 +12,7 @@ from psycopg import IsolationLevel
 
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_dead, retain_jobs
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.backfill import Backfiller
@@ -226,11 +227,11 @@ async def test_jobs_delivered_meanwhile_are_kept_even_without_retention(
     task = asyncio.create_task(backfilling.run())
     await backfilling.waits_for(producer)
     await store.settle([done(job) for job in await claim(store, "m")])
-    assert (await store.retain_jobs(0, limit=10)).rows == 0
+    assert (await retain_jobs(store.database, 0, limit=10)).rows == 0
     await producer.commit()
     assert await task == 1
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"past"']}
-    assert (await store.retain_jobs(0, limit=10)).rows == 1
+    assert (await retain_jobs(store.database, 0, limit=10)).rows == 1
 
 
 async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
@@ -320,7 +321,7 @@ async def test_what_would_break_the_seam_is_refused_meanwhile(
     assert "or a backfill of m runs" in await refusal(planned)
     [dead_letter] = await jobs.add_many(1, destination="u")
     await jobs.change(dead_letter, "status = 'dead', holds_lane = false, finished_at = now() - interval '1 d'")
-    assert await store.retain_dead(1, limit=10) == {}
+    assert await retain_dead(store.database, 1, limit=10) == {}
     # It adds the destination without topics.
     assert (await registry.pause(name, "too early", for_s=0)).changed
     assert "is being backfilled itself" in await refusal(Backfilling(database, "x").run(destination=name))

@@ -8,6 +8,7 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
+from relay.database.store.events import report_blocked
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
@@ -180,7 +181,7 @@ async def test_a_dead_job_that_holds_back_others_is_reported_once(store: Store, 
 
     async def report(blocked_after_s: float) -> list[dict[str, Any]]:
         destination = replace(webhook(), blocked_after_s=blocked_after_s)
-        assert await store.report_blocked([destination], ("", 0), limit=10) == ("", 0)
+        assert await report_blocked(store.database, [destination], ("", 0), limit=10) == ("", 0)
         return [data for _, _, data in await events(watched, "relay.entity.blocked")]
 
     assert await report(60.0) == []

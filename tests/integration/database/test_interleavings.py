@@ -13,6 +13,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.store import rows
 from relay.database.store.jobs import Store
+from relay.database.store.repair import repair_stranded, unblock_lanes
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.conftest import ROLES
@@ -171,7 +172,7 @@ async def test_unblocking_during_the_settle_of_a_late_job_strands_none(
     settlement = done(running)
     async with (await open_database()).transaction() as transaction:
         await transaction.fetch("settle", outcomes(settlement))
-        releasing = asyncio.create_task(other.unblock_lanes(["a"], limit=10))
+        releasing = asyncio.create_task(unblock_lanes(other.database, ["a"], limit=10))
         await gate.waits("second")
         await transaction.fetch("settle_lanes", lanes(settlement))
     assert await releasing == 1
@@ -199,7 +200,7 @@ async def test_a_settle_in_one_snapshot_would_strand_the_lane(
     assert await jobs.stranded() == [("a", "e")]
     assert await claim(store) == []
     # The sweep repairs such lanes.
-    assert (await store.repair_stranded(("", ""), limit=10))[0] == [("a", "e")]
+    assert (await repair_stranded(store.database, ("", ""), limit=10))[0] == [("a", "e")]
     assert await claim_ids(store) == [follower]
 
 

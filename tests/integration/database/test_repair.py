@@ -3,6 +3,7 @@
 import pytest
 
 from relay.database.store.jobs import Store
+from relay.database.store.repair import repair_stranded, unblock_lanes
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry
 
@@ -22,7 +23,7 @@ async def strand(jobs: Jobs, lanes: int, destination: str = "a") -> None:
 @pytest.mark.parametrize("role", list(ROLES), indirect=True)
 async def test_a_stranded_lane_is_repaired(store: Store, jobs: Jobs) -> None:
     await strand(jobs, 1)
-    assert await store.repair_stranded(START, limit=10) == ([("a", "e00001")], START)
+    assert await repair_stranded(store.database, START, limit=10) == ([("a", "e00001")], START)
     assert await jobs.statuses() == ["pending", "blocked"]
     assert await claim_ids(store) == [1]
 
@@ -35,7 +36,7 @@ async def test_lanes_that_are_not_stranded_are_left_unchanged(store: Store, jobs
     await jobs.add_many(2, "pending")
     await jobs.add_many(2)
     before = await jobs.value("SELECT array_agg(xmin::text ORDER BY id) FROM outbox.job")
-    assert await store.repair_stranded(START, limit=10) == ([], START)
+    assert await repair_stranded(store.database, START, limit=10) == ([], START)
     assert await jobs.value("SELECT array_agg(xmin::text ORDER BY id) FROM outbox.job") == before
 
 
@@ -46,7 +47,7 @@ async def test_a_late_lower_id_behind_a_running_job_is_not_stranded(store: Store
     await jobs.add("e", id=late)
     await claim(store)
     assert await jobs.statuses() == ["blocked", "running"]
-    assert await store.repair_stranded(START, limit=10) == ([], START)
+    assert await repair_stranded(store.database, START, limit=10) == ([], START)
 
 
 async def test_a_walk_continues_where_the_previous_one_stopped(store: Store, jobs: Jobs) -> None:
@@ -55,7 +56,7 @@ async def test_a_walk_continues_where_the_previous_one_stopped(store: Store, job
     healed, after = [], START
     steps = []
     while True:
-        found, after = await store.repair_stranded(after, limit=2)
+        found, after = await repair_stranded(store.database, after, limit=2)
         healed += found
         steps.append(len(found))
         if after == START:
@@ -69,7 +70,7 @@ async def test_one_stranded_lane_is_found_among_thousands(store: Store, jobs: Jo
     await jobs.connection.execute("UPDATE outbox.job SET status = 'pending' WHERE entity_key <> 'e02222'")
     found, calls, after = [], 0, START
     while calls == 0 or after != START:
-        healed, after = await store.repair_stranded(after, limit=1000)
+        healed, after = await repair_stranded(store.database, after, limit=1000)
         found += healed
         calls += 1
     assert (found, calls) == ([("a", "e02222")], 3)
@@ -80,7 +81,7 @@ async def test_one_stranded_lane_is_found_among_thousands(store: Store, jobs: Jo
 async def test_a_lane_behind_a_dead_job_is_unblocked_under_skip(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await store.settle([dead((await claim(store))[0], blocks=True)])
-    assert await store.unblock_lanes(["a"], limit=10) == 1
+    assert await unblock_lanes(store.database, ["a"], limit=10) == 1
     assert await jobs.statuses(head, second) == ["dead", "pending"]
     assert await claim_ids(store) == [second]
 
@@ -88,7 +89,7 @@ async def test_a_lane_behind_a_dead_job_is_unblocked_under_skip(store: Store, jo
 async def test_blocked_lanes_of_other_destinations_stay_blocked(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e", destination="b")
     await store.settle([dead((await claim(store, "b"))[0], blocks=True)])
-    assert await store.unblock_lanes(["a"], limit=10) == 0
+    assert await unblock_lanes(store.database, ["a"], limit=10) == 0
     assert await jobs.statuses(head, second) == ["dead", "blocked"]
 
 
@@ -96,11 +97,11 @@ async def test_no_more_lanes_than_the_limit_are_unblocked(store: Store, jobs: Jo
     for lane in range(5):
         await jobs.add_many(2, f"e{lane}")
     await store.settle([dead(job, blocks=True) for job in await claim(store)])
-    assert [await store.unblock_lanes(["a"], limit=2) for _ in range(4)] == [2, 2, 1, 0]
+    assert [await unblock_lanes(store.database, ["a"], limit=2) for _ in range(4)] == [2, 2, 1, 0]
     assert await jobs.count("pending") == 5
 
 
 async def test_a_dead_job_without_an_entity_key_blocks_no_lane(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     await store.settle([dead((await claim(store))[0], blocks=False)])
-    assert await store.unblock_lanes(["a"], limit=10) == 0
+    assert await unblock_lanes(store.database, ["a"], limit=10) == 0

@@ -9,6 +9,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_jobs
 from relay.errors import RelayError
 from relay.maintenance.replay import Replayer
 from relay.model.delivery import Job
@@ -184,11 +185,11 @@ async def test_retention_keeps_what_a_replay_may_still_send(store: Store, jobs: 
         await jobs.add(key)
         await deliver(store)
     replay = await replaying.start(entity_key="f")
-    assert (await store.retain_jobs(0.0, limit=10)).rows == 1
+    assert (await retain_jobs(store.database, 0.0, limit=10)).rows == 1
     await replaying.replays.stop(replay.id, why=None)
     for _ in range(2):
         await replaying.replayer.step()
-    assert (await store.retain_jobs(0.0, limit=10)).rows == 1
+    assert (await retain_jobs(store.database, 0.0, limit=10)).rows == 1
 
 
 async def test_a_replayed_job_that_dies_with_its_replica_blocks_nothing(

@@ -12,6 +12,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_attempts, retain_dead, retain_jobs
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.selection import Selection
 from tests.integration.database.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
@@ -38,13 +39,13 @@ async def test_finished_jobs_are_deleted_after_their_retention(store: Store, job
     for status in ("done", "discarded"):
         await finished(jobs, status, HOUR_S + 60)
         await finished(jobs, status, HOUR_S - 60)
-    assert (await store.retain_jobs(HOUR_S, limit=10)).rows == 2
+    assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 2
     assert await jobs.statuses() == ["done", "discarded"]
 
 
 async def test_retention_of_finished_jobs_keeps_dead_ones(store: Store, jobs: Jobs) -> None:
     await finished(jobs, "dead", 1_000_000)
-    assert (await store.retain_jobs(HOUR_S, limit=10)).rows == 0
+    assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 0
     assert await jobs.statuses() == ["dead"]
 
 
@@ -54,20 +55,20 @@ async def test_unfinished_jobs_are_never_deleted(store: Store, jobs: Jobs) -> No
     pending, unrouted = await jobs.add(), await jobs.add(destination=None, topic="nobody")
     for id_ in (head, second, pending, unrouted):
         await jobs.change(id_, "created_at = '2000-01-01', run_at = '2000-01-01'")
-    assert (await store.retain_jobs(HOUR_S, limit=10)).rows == 0
-    assert not await store.retain_dead(HOUR_S, limit=10)
+    assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 0
+    assert not await retain_dead(store.database, HOUR_S, limit=10)
     assert await jobs.statuses() == ["running", "blocked", "pending", "unrouted"]
 
 
 async def test_retention_deletes_the_oldest_jobs_first_in_batches(store: Store, jobs: Jobs) -> None:
     young = await finished(jobs, "done", HOUR_S + 60, 2)
     await finished(jobs, "done", HOUR_S + 120, 3)
-    first = await store.retain_jobs(HOUR_S, limit=3)
+    first = await retain_jobs(store.database, HOUR_S, limit=3)
     assert first.rows == 3
     assert await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job") == young
     assert await jobs.value("SELECT min(finished_at) > %s FROM outbox.job", first.up_to)
-    assert (await store.retain_jobs(HOUR_S, limit=3, after=first.up_to)).rows == 2
-    assert await store.retain_jobs(HOUR_S, limit=3, after=first.up_to) == (0, None)
+    assert (await retain_jobs(store.database, HOUR_S, limit=3, after=first.up_to)).rows == 2
+    assert await retain_jobs(store.database, HOUR_S, limit=3, after=first.up_to) == (0, None)
 
 
 async def test_a_batch_skips_the_dead_rows_of_earlier_batches(store: Store, jobs: Jobs, database: str) -> None:
@@ -89,7 +90,7 @@ async def test_a_batch_skips_the_dead_rows_of_earlier_batches(store: Store, jobs
     async with await psycopg.AsyncConnection.connect(database) as looking:
         await looking.set_isolation_level(psycopg.IsolationLevel.REPEATABLE_READ)
         await looking.execute("SELECT FROM outbox.job")
-        deleted = await store.retain_jobs(2 * HOUR_S, limit=10_000)
+        deleted = await retain_jobs(store.database, 2 * HOUR_S, limit=10_000)
         assert deleted.rows == 5_000
         assert await pages(deleted.up_to) < 50
         assert await pages(None) > 200
@@ -99,7 +100,7 @@ async def test_old_attempts_are_deleted_in_batches(store: Store, jobs: Jobs) -> 
     await jobs.add_many(6)
     await store.settle([retry(job) for job in await claim(store)])
     await jobs.connection.execute("UPDATE outbox.attempt SET failed_at = now() - interval '2 h' WHERE job_id > 1")
-    counts = [(await store.retain_attempts(HOUR_S, limit=3)).rows for _ in range(3)]
+    counts = [(await retain_attempts(store.database, HOUR_S, limit=3)).rows for _ in range(3)]
     assert counts == [3, 2, 0]
     assert await jobs.value("SELECT array_agg(job_id) FROM outbox.attempt") == [1]
 
@@ -108,13 +109,13 @@ async def test_retention_skips_locked_jobs(store: Store, jobs: Jobs, database: s
     locked, _ = await finished(jobs, "done", HOUR_S + 60, 2)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
-        assert (await store.retain_jobs(HOUR_S, limit=10)).rows == 1
+        assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 1
 
 
 async def test_dead_jobs_are_deleted_after_their_retention(store: Store, jobs: Jobs) -> None:
     await finished(jobs, "dead", HOUR_S + 60, 2)
     [young] = await finished(jobs, "dead", HOUR_S - 60)
-    assert await store.retain_dead(HOUR_S, limit=10) == {"a": 2}
+    assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 2}
     assert await jobs.value("SELECT array_agg(id) FROM outbox.job") == [young]
 
 
@@ -122,7 +123,7 @@ async def test_deleting_a_dead_job_unblocks_its_lane(store: Store, jobs: Jobs) -
     await buried(jobs, HOUR_S + 60, "e")
     following = await jobs.add_many(2, "e")
     assert await claim_ids(store) == []
-    assert await store.retain_dead(HOUR_S, limit=10) == {"a": 1}
+    assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 1}
     assert await claim_ids(store) == following[:1]
     assert await jobs.stranded() == []
 
@@ -131,8 +132,8 @@ async def test_a_locked_dead_job_does_not_keep_others_from_deletion(store: Store
     locked, *_ = [await buried(jobs, HOUR_S + 60, f"e{n}") for n in range(3)]
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
-        assert await store.retain_dead(HOUR_S, limit=10) == {"a": 2}
-    assert await store.retain_dead(HOUR_S, limit=10) == {"a": 1}
+        assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 2}
+    assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 1}
 
 
 async def test_a_dead_job_that_blocks_no_lane_needs_no_lane_lock(store: Store, jobs: Jobs, database: str) -> None:
@@ -140,7 +141,7 @@ async def test_a_dead_job_that_blocks_no_lane_needs_no_lane_lock(store: Store, j
     holder = await jobs.add("e")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [holder])
-        assert await store.retain_dead(HOUR_S, limit=10) == {"a": 3}
+        assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 3}
     assert await jobs.statuses() == ["pending"]
 
 
@@ -158,8 +159,8 @@ async def test_retention_skips_locked_attempts(store: Store, jobs: Jobs, databas
     await store.settle([retry(job) for job in await claim(store)])
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.attempt WHERE job_id = %s FOR UPDATE", [locked])
-        assert (await store.retain_attempts(0.0, limit=10)).rows == 1
-    assert (await store.retain_attempts(0.0, limit=10)).rows == 1
+        assert (await retain_attempts(store.database, 0.0, limit=10)).rows == 1
+    assert (await retain_attempts(store.database, 0.0, limit=10)).rows == 1
 
 
 @pytest.fixture
@@ -209,7 +210,7 @@ async def test_retention_does_not_deadlock_with_a_redrive(
     lock = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
     async with await psycopg.AsyncConnection.connect(database) as redriving:
         await redriving.execute(lock, [younger])
-        retaining = asyncio.create_task(store.retain_jobs(HOUR_S, limit=10))
+        retaining = asyncio.create_task(retain_jobs(store.database, HOUR_S, limit=10))
         pid = redriving.info.backend_pid
         waits = "SELECT count(*) FROM pg_stat_activity WHERE %s = ANY (pg_blocking_pids(pid))"
         while not retaining.done() and not await jobs.value(waits, pid):
@@ -249,8 +250,8 @@ async def test_deliveries_redrives_and_retention_do_not_deadlock(
             claimed = (await replica.settle(batch)).started
 
     async def clean() -> None:
-        deleted["finished"] += (await store.retain_jobs(0.0, limit=7)).rows
-        deleted["dead"] += (await store.retain_dead(0.0, limit=5)).total()
+        deleted["finished"] += (await retain_jobs(store.database, 0.0, limit=7)).rows
+        deleted["dead"] += (await retain_dead(store.database, 0.0, limit=5)).total()
         if deleted["finished"] > 500 and deleted["dead"] > 50:
             over.set()
 

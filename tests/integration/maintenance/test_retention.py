@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.database.store.jobs import Store
+from relay.database.connection.pool import Database
 from relay.maintenance import retention as retention_module
 from relay.maintenance.retention import Retainer
 from relay.model.destination import Destination, Keep
@@ -23,10 +23,12 @@ SELECT 'a', 't', '{}', CASE %(status)s WHEN 'dead' THEN 'e' || n END, %(status)s
 SWEEP_S = 100.0
 
 
-def retainer(store: Store, *, dead_s: float | None = None, wake: Callable[[str], None] = lambda _: None) -> Retainer:
+def retainer(
+    connections: Database, *, dead_s: float | None = None, wake: Callable[[str], None] = lambda _: None
+) -> Retainer:
     """Deletes finished jobs of any age, three at a time."""
     retention = RetentionSection(done_s=0.0, dead_s=dead_s, batch=3, sweep_s=SWEEP_S)
-    return Retainer(store, ServedDestinations(), lambda: retention, wake=wake, rng=random.Random(1))
+    return Retainer(connections, ServedDestinations(), lambda: retention, wake=wake, rng=random.Random(1))
 
 
 async def left(connection: Connection) -> list[int]:
@@ -34,30 +36,34 @@ async def left(connection: Connection) -> list[int]:
     return [row[0] for row in await (await connection.execute("SELECT id FROM outbox.job ORDER BY id")).fetchall()]
 
 
-async def test_a_full_batch_is_soon_followed_by_the_next_one(store: Store, connection: Connection) -> None:
+async def test_a_full_batch_is_soon_followed_by_the_next_one(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
-    retaining = retainer(store)
+    retaining = retainer(connections)
     assert await retaining.step() < 0.5 * SWEEP_S
     assert await left(connection) == [1, 2]
     assert await retaining.step() >= 0.8 * SWEEP_S
     assert await left(connection) == []
 
 
-async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(store: Store, connection: Connection) -> None:
+async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(
+    connections: Database, connection: Connection
+) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
     await connection.execute("UPDATE outbox.job SET destination = 'b' WHERE id IN (2, 4)")
     short = Destination("b", "https://b.example", retention=Keep(done_s=2.5 * 3600))
     ages = RetentionSection(done_s=4.5 * 3600, batch=2, sweep_s=SWEEP_S)
-    retaining = Retainer(store, ServedDestinations([short]), lambda: ages, wake=lambda _: None, rng=random.Random(1))
+    retaining = Retainer(
+        connections, ServedDestinations([short]), lambda: ages, wake=lambda _: None, rng=random.Random(1)
+    )
     assert await retaining.step() < 0.5 * SWEEP_S
     await retaining.step()
     assert await left(connection) == [1, 2, 3]
 
 
-async def test_the_next_step_uses_changed_ages(store: Store, connection: Connection) -> None:
+async def test_the_next_step_uses_changed_ages(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
     served, ages = ServedDestinations(), RetentionSection(done_s=4.5 * 3600)
-    retaining = Retainer(store, served, lambda: ages, wake=lambda _: None, rng=random.Random(1))
+    retaining = Retainer(connections, served, lambda: ages, wake=lambda _: None, rng=random.Random(1))
     await retaining.step()
     ages = RetentionSection(done_s=3.5 * 3600)
     await retaining.step()
@@ -67,8 +73,8 @@ async def test_the_next_step_uses_changed_ages(store: Store, connection: Connect
     assert await left(connection) == [1]
 
 
-async def test_the_pause_is_longer_if_nothing_was_deleted(store: Store, connection: Connection) -> None:
-    retaining = retainer(store)
+async def test_the_pause_is_longer_if_nothing_was_deleted(connections: Database, connection: Connection) -> None:
+    retaining = retainer(connections)
     await connection.execute(OLD, {"status": "done", "count": 1})
     assert await retaining.step() <= 1.2 * SWEEP_S
     assert await retaining.step() >= 9 * SWEEP_S
@@ -76,11 +82,11 @@ async def test_the_pause_is_longer_if_nothing_was_deleted(store: Store, connecti
 
 @pytest.mark.parametrize("restart_s", [600.0, 0.0])
 async def test_a_locked_row_is_deleted_after_the_next_restart(
-    store: Store, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, restart_s: float
+    connections: Database, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, restart_s: float
 ) -> None:
     monkeypatch.setattr(retention_module, "_RESTART_S", restart_s)
     await connection.execute(OLD, {"status": "done", "count": 5})
-    retaining = retainer(store)
+    retaining = retainer(connections)
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job WHERE id = 5 FOR UPDATE")
         await retaining.step()
@@ -90,11 +96,11 @@ async def test_a_locked_row_is_deleted_after_the_next_restart(
 
 
 async def test_old_dead_letters_are_deleted_logged_and_unblock_lanes(
-    store: Store, connection: Connection, caplog: pytest.LogCaptureFixture
+    connections: Database, connection: Connection, caplog: pytest.LogCaptureFixture
 ) -> None:
     await connection.execute(OLD, {"status": "dead", "count": 5})
     woken: list[str] = []
-    retaining = retainer(store, dead_s=2.5 * 3600, wake=woken.append)
+    retaining = retainer(connections, dead_s=2.5 * 3600, wake=woken.append)
     assert await retaining.step() < 0.5 * SWEEP_S
     await retaining.step()
     assert await left(connection) == [1, 2]
@@ -103,7 +109,7 @@ async def test_old_dead_letters_are_deleted_logged_and_unblock_lanes(
     assert woken == ["a"]
 
 
-async def test_dead_letters_are_kept_unless_they_have_an_age(store: Store, connection: Connection) -> None:
+async def test_dead_letters_are_kept_unless_they_have_an_age(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "dead", "count": 5})
-    await retainer(store).step()
+    await retainer(connections).step()
     assert len(await left(connection)) == 5

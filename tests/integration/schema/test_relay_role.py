@@ -9,6 +9,8 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
+from relay.database.store.repair import repair_stranded, unblock_lanes
+from relay.database.store.retention import retain_attempts, retain_dead, retain_jobs
 from relay.errors import RelayError
 from relay.model.claim import Range
 from relay.model.delivery import ErrorClass, Failure, Settlement
@@ -69,9 +71,9 @@ async def work(store: Store, late: Store) -> None:
     failure = Failure(ErrorClass.STATUS, "410", 0.1, 410)
     dead = Settlement(job, "dead", holds_lane=True, pauses=True, failure=failure)
     assert settled_ids(await store.settle([dead])) == {job.id}
-    assert await store.unblock_lanes(["shop"], limit=10) == 1
-    await store.repair_stranded(("", ""), limit=10)
-    await store.retain_jobs(0, limit=10)
-    await store.retain_attempts(0, limit=10)
-    await store.retain_dead(0, limit=10)
+    assert await unblock_lanes(store.database, ["shop"], limit=10) == 1
+    await repair_stranded(store.database, ("", ""), limit=10)
+    await retain_jobs(store.database, 0, limit=10)
+    await retain_attempts(store.database, 0, limit=10)
+    await retain_dead(store.database, 0, limit=10)
     await store.set_idle(idle=True)

@@ -6,7 +6,6 @@ import pytest
 
 from relay.config.sections import RetentionSection
 from relay.database.store.discards import Discards
-from relay.database.store.jobs import Store
 from relay.errors import AllowanceError, RelayError
 from relay.maintenance.endpoints import EndpointKeeper
 from relay.operator.endpoints import backlog, changes, retrying, viewing
@@ -35,11 +34,8 @@ async def fill(connection: Connection, jobs: int) -> None:
 
 def keeper(scope: Scope) -> EndpointKeeper:
     """The part of a replica that does chores."""
-    store = Store(scope.database, locked_by="r1", lease_s=60)
     discards = Discards(scope.database, on_discarded=lambda _: None)
-    return EndpointKeeper(
-        scope.database, store, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1)
-    )
+    return EndpointKeeper(scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1))
 
 
 async def do_chores(replica: EndpointKeeper) -> None:

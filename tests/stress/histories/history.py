@@ -64,7 +64,6 @@ class History:
         self._operator = Operator(
             self.name,
             harness.operator.database,
-            self._store(harness.operator, REPLICAS + 1),
             harness.control,
             self.record,
             self.rng,

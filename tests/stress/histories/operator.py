@@ -6,7 +6,8 @@ from collections.abc import Awaitable, Callable
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.database.store.repair import unblock_lanes
+from relay.database.store.retention import retain_dead
 from relay.errors import RelayError
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.jobs import Jobs
@@ -29,7 +30,6 @@ class Operator:
         self,
         destination: str,
         database: Database,
-        store: Store,
         control: AsyncConnection,
         record: Record,
         rng: random.Random,
@@ -37,7 +37,7 @@ class Operator:
         self._destination = destination
         self._jobs = Jobs(database, actor="history")
         self._letters = DeadLetters(database, actor="history")
-        self._store = store
+        self._database = database
         self._control = control
         self._record = record
         self._rng = rng
@@ -98,7 +98,7 @@ class Operator:
 
     def _retain(self) -> Action:
         async def work() -> None:
-            deleted = await self._store.retain_dead(0.0, limit=100)
+            deleted = await retain_dead(self._database, 0.0, limit=100)
             self._record.tally["dead deleted"] += deleted.total()
 
         return "deletes dead jobs", work, ("lock_lanes", "retain_dead", "settle_lanes")
@@ -106,7 +106,7 @@ class Operator:
     def _unblock(self) -> Action:
         async def work() -> None:
             try:
-                self._record.tally["unblocked"] += await self._store.unblock_lanes([self._destination], limit=10)
+                self._record.tally["unblocked"] += await unblock_lanes(self._database, [self._destination], limit=10)
             except RelayError as refusal:
                 self._record.moves.append(str(refusal))
 

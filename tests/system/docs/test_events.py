@@ -15,6 +15,7 @@ from aiohttp import web
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.database.connection.pool import Database
+from relay.database.store.events import report_blocked
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Job
@@ -84,7 +85,7 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         store = Store(connections, locked_by="events", lease_s=60)
         await store.settle([dead(job, blocks=True) for job in await claim(store)])
         destination = replace(webhook(), failing_after_s=1e-6, blocked_after_s=1e-6)
-        await store.report_blocked([destination], ("", 0), limit=10)
+        await report_blocked(store.database, [destination], ("", 0), limit=10)
         fleet = Fleet(connections, ServedDestinations(), name="events")
         for error in ("answered 503", "answered 503", None):
             await fleet.report([(destination, error)])

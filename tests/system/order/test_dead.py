@@ -9,6 +9,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.store import rows
 from relay.database.store.jobs import Store
+from relay.database.store.repair import unblock_lanes
 from relay.errors import RelayError
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.jobs import Jobs as Operator
@@ -48,7 +49,7 @@ async def test_the_lane_advances_past_a_dead_job_under_skip(store: Store, jobs: 
 
 async def test_a_blocked_lane_advances_after_a_change_to_skip(store: Store, jobs: Jobs) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
-    assert await store.unblock_lanes(["a"], limit=10) == 1
+    assert await unblock_lanes(store.database, ["a"], limit=10) == 1
     assert await deliver(store) == followers
     assert await jobs.statuses(head) == ["dead"]
 

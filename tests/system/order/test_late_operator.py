@@ -15,11 +15,13 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
+from relay.database.store.repair import unblock_lanes
+from relay.database.store.retention import retain_dead
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.jobs import Jobs as Operator
 from relay.operator.selection import Selection
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry
+from tests.integration.database.jobs import Jobs, claim, dead, done, retry
 from tests.system.order.lane import deliver
 from tests.system.order.pauses import stops
 
@@ -52,12 +54,12 @@ async def discard(database: Database, holder: int) -> object:
 
 async def retain(database: Database, _: int) -> object:
     """Retention of dead letters."""
-    return await Store(database, locked_by="operator", lease_s=LEASE_S).retain_dead(0.0, limit=10)
+    return await retain_dead(database, 0.0, limit=10)
 
 
 async def release(database: Database, _: int) -> object:
     """The sweep after a change of policy to `skip`."""
-    return await Store(database, locked_by="operator", lease_s=LEASE_S).unblock_lanes(["a"], limit=10)
+    return await unblock_lanes(database, ["a"], limit=10)
 
 
 VERBS = {

@@ -3,6 +3,7 @@
 import pytest
 
 from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_jobs
 from tests.integration.database.jobs import Jobs, claim, dead, retry
 from tests.system.order.lane import deliver
 
@@ -24,6 +25,6 @@ async def test_retention_deletes_only_done_and_discarded_jobs(store: Store, jobs
     assert set(await deliver(store)) == {unordered, *fresh}
     pending = await jobs.add()
     await jobs.connection.execute(AGE, [unordered])
-    assert (await store.retain_jobs(3600.0, limit=100)).rows == 1
+    assert (await retain_jobs(store.database, 3600.0, limit=100)).rows == 1
     kept = await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job")
     assert kept == sorted([*lane, unrouted, *fresh, pending])

@@ -8,6 +8,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
+from relay.database.store.repair import repair_stranded, unblock_lanes
+from relay.database.store.retention import retain_jobs
 from relay.errors import RelayError
 from relay.operator.registry import Destinations
 from tests.integration.database.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
@@ -40,9 +42,9 @@ async def test_a_replica_leaves_unknown_destinations_alone(
     claimed = await store.claim(ranges("a"), payload_bytes=BUDGET)
     assert [job.id for job in claimed.jobs] == [known]
     assert await reclaim(store, webhook("a")) == []
-    assert await store.unblock_lanes(["a"], limit=10) == 0
-    assert (await store.repair_stranded(("", ""), limit=10))[0] == []
-    assert (await store.retain_jobs(0.0, limit=10)).rows == 0
+    assert await unblock_lanes(store.database, ["a"], limit=10) == 0
+    assert (await repair_stranded(store.database, ("", ""), limit=10))[0] == []
+    assert (await retain_jobs(store.database, 0.0, limit=10)).rows == 0
     assert await jobs.value(ROWS) == before
     status = await Destinations(await open_database()).status()
     [shown] = [each for each in status.destinations if each.name == "new"]
