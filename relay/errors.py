@@ -1,5 +1,6 @@
 """Errors that an operator can act on; their text says what happened, with which value, and what to do."""
 
+import enum
 from typing import Literal
 
 Resource = Literal["file descriptors", "local ports", "memory", "threads", "name look-ups", "CPU time"]
@@ -15,6 +16,13 @@ _REMEDIES: dict[Resource, str] = {
 }
 
 
+class FieldCode(enum.Enum):
+    """Why the value of a field is refused. With `NO_ROOM`, the tenant has as many endpoints as it may."""
+
+    INVALID = enum.auto()
+    NO_ROOM = enum.auto()
+
+
 class RelayError(Exception):
     """An error that is printed without a traceback."""
 
@@ -24,11 +32,13 @@ class ConfigError(RelayError):
 
 
 class InvalidFieldError(RelayError):
-    """A value that was entered for an endpoint is invalid; the text begins with the name of its `field`."""
+    """A value that was entered for an endpoint is invalid; the text is its `field`, then the `sentence`."""
 
-    def __init__(self, field: str, sentence: str) -> None:
+    def __init__(self, field: str, sentence: str, code: FieldCode = FieldCode.INVALID) -> None:
         super().__init__(f"{field}: {sentence}")
         self.field = field
+        self.sentence = sentence
+        self.code = code
 
 
 class NotFoundError(RelayError):

@@ -23,6 +23,7 @@ from relay.http.sessions import Peer
 from relay.http.shortage import raise_if_no_port, raise_if_short, require_descriptor
 from relay.http.tunnel import Tunnel, credentials
 from relay.http.wait import Wait
+from relay.model.codes import unresolved, untrusted
 from relay.model.delivery import ErrorClass, Fault
 from relay.rules import egress
 
@@ -84,7 +85,7 @@ class Dialler:
         try:
             addresses = await self._resolver.resolve(host(peer))
         except OSError as error:
-            return Fault(ErrorClass.DNS, f"{host(peer)} does not resolve: {reason(error)}")
+            return Fault(ErrorClass.DNS, unresolved(host(peer), reason(error)))
         refusals = [_refusal(address, self._policy) for address in addresses]
         allowed = [address for address, refusal in zip(addresses, refusals, strict=True) if refusal is None]
         if not allowed:
@@ -186,7 +187,7 @@ def _fault(error: OSError, peer: str) -> Fault:
     match error:
         case ssl.SSLCertVerificationError():
             require_descriptor()
-            return Fault(ErrorClass.TLS, f"certificate of {peer} not trusted: {reason(error)}")
+            return Fault(ErrorClass.TLS, untrusted(peer, reason(error)))
         case ssl.SSLError():
             return Fault(ErrorClass.TLS, f"TLS handshake with {peer} failed: {reason(error)}")
         case ConnectionResetError() | ConnectionAbortedError():

@@ -22,6 +22,7 @@ from relay.http.tls_context import tls_context, why_unusable
 from relay.http.tokens import AuthorizedTransport, Tokens
 from relay.http.transport import Transport, opening
 from relay.http.wait import Wait
+from relay.model.codes import timed_out
 from relay.model.delivery import ErrorClass, Fault, Result
 from relay.model.destination import Destination, Tls
 from relay.rules.connection_budget import MOST
@@ -143,7 +144,7 @@ class Sender:
                 expires_s=expires_s,
             )
         except TimeoutError as phase:
-            return Fault(ErrorClass.DEADLINE, f"timed out after {destination.deadline_s} s {phase}")
+            return Fault(ErrorClass.DEADLINE, timed_out(destination.deadline_s, str(phase)))
         except ShortageError as lack:
             if lack.resource in {"file descriptors", "memory"}:
                 self.pool.close_idle()

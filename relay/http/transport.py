@@ -15,6 +15,7 @@ from relay.http.handshakes import Handshakes
 from relay.http.pool import Pool
 from relay.http.tunnel import credentials
 from relay.http.wait import Wait
+from relay.model.codes import timed_out
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 
 IDLE_S = 30.0  # an idle connection is closed after this time
@@ -195,7 +196,7 @@ class Transport:
         except TimeoutError:
             if until_s <= connect_until_s:
                 raise TimeoutError("while connecting") from None
-            return Fault(ErrorClass.CONNECT, f"timed out after {connect_timeout_s} s while connecting (DNS, TCP, TLS)")
+            return Fault(ErrorClass.CONNECT, timed_out(connect_timeout_s, "while connecting (DNS, TCP, TLS)"))
         if isinstance(connection, Connection):
             connection.on_lost = self._forget
             connection.old_at_s = self._loop.time() + self._max_age_s * random.uniform(1 - AGE_JITTER, 1)

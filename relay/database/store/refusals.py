@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from psycopg import errors
 
 from relay.database.connection.faults import CONFLICTS
-from relay.errors import InvalidFieldError, RelayError
+from relay.errors import FieldCode, InvalidFieldError, RelayError
 
 
 @contextlib.contextmanager
@@ -15,10 +15,11 @@ def translated() -> Iterator[None]:
     try:
         yield
     except errors.CheckViolation as error:
-        sentence, field = error.diag.message_primary or "", error.diag.column_name
+        sentence, field, name = error.diag.message_primary or "", error.diag.column_name, error.diag.constraint_name
         if field:
-            raise InvalidFieldError(field, sentence.removeprefix(f"{field}: ")) from None
-        if error.diag.constraint_name == "endpoints_are_enabled":
+            code = FieldCode.NO_ROOM if name == "endpoint_tenant_has_room" else FieldCode.INVALID
+            raise InvalidFieldError(field, sentence.removeprefix(f"{field}: "), code) from None
+        if name == "endpoints_are_enabled":
             raise RelayError(f"{sentence}: the operator has to set endpoints.enabled and run `relay sync`") from None
         raise
     except CONFLICTS as error:

@@ -83,7 +83,8 @@ class SettingsPages(Pages):
             earlier=earlier,
             form=form,
             choices=patterns | topics,
-            faults={error.field: str(error).removeprefix(f"{error.field}: ")} if error else {},
+            error=error,
+            faults={error.field: error.sentence} if error else {},
         )
 
 

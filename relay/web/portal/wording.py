@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import NamedTuple
 
+from relay.errors import FieldCode
+from relay.model.codes import DisabledCode, FailureCode, coded_detail, coded_error, disabled_code, faulty_field
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
@@ -38,18 +40,25 @@ _LABELS = {
     "blocked": Label("Held back", "warn"),
     "discarded": Label("Not sent", ""),
 }
-# These details tell only about the endpoint. Others may name a file, a proxy or a process of the operator.
-_ABOUT_THE_ENDPOINT = re.compile(r"[1-5]\d\d[ ,]|timed out after |certificate of |\S+ does not resolve: ")
-_FAILURES = {
-    "connect": "we could not connect",
-    "tls": "the TLS handshake failed",
-    "egress": "the host is at an address to which webhooks may not be sent",
-    "write": "the connection was closed before the request was sent",
-    "read": "the connection was closed before the response",
-    "protocol": "the response was not valid HTTP",
+_WORDS: dict[FailureCode | DisabledCode | FieldCode, str] = {
+    FailureCode.STATUS: "{detail}",
+    FailureCode.TIMED_OUT: "{detail}",
+    FailureCode.UNRESOLVED: "{detail}",
+    FailureCode.UNTRUSTED: "{detail}",
+    FailureCode.NO_CONNECTION: "we could not connect",
+    FailureCode.NO_HANDSHAKE: "the TLS handshake failed",
+    FailureCode.FORBIDDEN_ADDRESS: "the host is at an address to which webhooks may not be sent",
+    FailureCode.CLOSED_BEFORE_REQUEST: "the connection was closed before the request was sent",
+    FailureCode.CLOSED_BEFORE_RESPONSE: "the connection was closed before the response",
+    FailureCode.NOT_HTTP: "the response was not valid HTTP",
+    FailureCode.INTERRUPTED: "the attempt was interrupted on our side",
+    FailureCode.UNKNOWN: "no valid response",
+    DisabledCode.GONE: "it has answered 410 Gone",
+    DisabledCode.FAILED_TOO_LONG: "it has failed for too long",
+    DisabledCode.PAUSED_TOO_LONG: "it was paused for too long",
+    FieldCode.INVALID: "Correct the marked field.",
+    FieldCode.NO_ROOM: "You have as many endpoints as are allowed, so delete one first.",
 }
-_OURS = "the attempt was interrupted on our side"
-_FIELDS = ("url: ", "headers: ", "filter: ", "secret: ")
 # Indenting takes time in proportion to the size, and so does a browser.
 _INDENTED_CHARACTERS = 65_536
 _JSON_PART = re.compile(r'"(?:[^"\\]|\\.)*"|[{\[]\s*[}\]]|[{}\[\],:]|[^\s{}\[\],:"]+')
@@ -101,21 +110,30 @@ def schedule(delays_s: Sequence[float]) -> str:
     return ", ".join(text if times == 1 else f"{text} ({times} times)" for text, times in runs)
 
 
+def of_code(code: FailureCode | DisabledCode | FieldCode, detail: str = "") -> str:
+    """Returns the words for the code of an error."""
+    return _WORDS[code].format(detail=detail)
+
+
 def failure(error: str) -> str:
     """Returns why an attempt failed. `error` is its class and its detail, as in `status: 503 Service Unavailable`."""
-    error_class, _, detail = error.partition(": ")
-    return detail if _ABOUT_THE_ENDPOINT.match(detail) else _FAILURES.get(error_class, _OURS)
+    return of_code(*coded_error(error))
 
 
 def last_failure(endpoint: Endpoint) -> str:
     """Returns why the last attempt at an endpoint failed. Its row has the detail without the class."""
-    detail = endpoint.failing_why or ""
-    return detail if _ABOUT_THE_ENDPOINT.match(detail) else "no valid response"
+    return of_code(*coded_detail(endpoint.failing_why or ""))
+
+
+def why_disabled(endpoint: Endpoint) -> str | None:
+    """Returns why an endpoint was disabled, unless a person did it."""
+    code = disabled_code(endpoint.state_why or "") if endpoint.state_by == "relay" else None
+    return None if code is None else of_code(code)
 
 
 def own_fault(endpoint: Endpoint) -> str | None:
     """Returns the endpoint's fault if its customer can correct it."""
-    return endpoint.fault if endpoint.fault and endpoint.fault.startswith(_FIELDS) else None
+    return endpoint.fault if faulty_field(endpoint.fault or "") else None
 
 
 def period(seconds: float) -> str:

@@ -36,6 +36,16 @@ async def test_a_used_form_with_other_fields_saves_nothing_and_can_then_add_anot
     assert await urls(acme) == [URL, ELSEWHERE]
 
 
+async def test_a_form_that_sql_refuses_says_whether_to_correct_a_field_or_to_make_room(acme, customer, connection):
+    invalid = await customer.post("/endpoints/new", FORM | {"description": "x" * 1_025})
+    assert "Nothing was saved. Correct the marked field." in text(invalid)
+    assert '<span class="fault">has more than 1024 bytes</span>' in invalid.text
+    await added(acme)
+    await connection.execute("UPDATE outbox.endpoint_setting SET max_per_tenant = 1")
+    full = await customer.post("/endpoints/new", FORM)
+    assert "Nothing was saved. You have as many endpoints as are allowed, so delete one first." in text(full)
+
+
 async def test_another_origin_is_saved_only_with_a_decision_on_the_headers(acme, customer):
     for decision, names in (({"headers": "X-New: 1"}, ["X-New"]), ({"remove_headers": "on"}, [])):
         name = await added(acme, headers={"X-Key": "k3y"})

@@ -4,11 +4,13 @@ import json
 
 import pytest
 
+from relay.model.codes import DisabledCode, disabled_code
 from tests.support.endpoints import enable
 from tests.support.receiver import accept, status
 from tests.support.table import counts, rows, until, value
 from tests.system.endpoints.tenants import add, ends, insert, numbers, set_state
 
+WHY = "SELECT state_why FROM outbox.endpoint"
 PROBING = "SELECT probing FROM outbox.endpoint"
 EVENTS = "SELECT topic, payload FROM outbox.job WHERE destination = 'application' ORDER BY id"
 # No replica sends to it, so its events stay in the table.
@@ -71,6 +73,7 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
     receiver.answer = status(410)
     await installation.start()
     await until(connection, "SELECT state = 'disabled' AND state_by = 'relay' FROM outbox.endpoint")
+    assert disabled_code(await value(connection, WHY)) is DisabledCode.GONE
     await ends(connection, await insert(connection, "acme", 99), "discarded", "no subscriber")
 
     receiver.answer = accept
@@ -111,6 +114,7 @@ async def test_the_application_hears_of_failure_disabling_and_recovery(installat
     receiver.answer = status(500)
     replica = await installation.start()
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
+    assert disabled_code(await value(connection, WHY)) is DisabledCode.FAILED_TOO_LONG
 
     receiver.answer = accept
     await set_state(connection, "acme", name, "active")
