@@ -2,23 +2,20 @@
 
 import json
 import time
-import uuid
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 from relay.database.store.rows import as_jsonb
 from relay.errors import ConfigError
-from relay.http.sender import Sender
-from relay.model.delivery import Answer, Delivered, ErrorClass, Job
+from relay.model.delivery import Job
 from relay.model.destination import Destination
+from relay.operator import direct
 from relay.operator.configured import shown_url
 from relay.operator.registry import no_such_destination
 from relay.rules.advice import advice
-from relay.rules.classify import classify
 from relay.rules.redact import credentials, redacted
 from relay.rules.request import headers
-from relay.rules.response import kept_body
 
 TOPIC = "relay.ping"
 
@@ -72,27 +69,17 @@ async def ping(destinations: Iterable[Destination], name: str) -> Pinged:
 
     Raises ConfigError if it is not among `destinations`.
     """
-    destination, job = _find(destinations, name), _job(name)
-    async with Sender() as sender:
-        now_epoch_s, started_s = time.time(), time.monotonic()
-        result = await sender.send(destination, headers(job, destination, int(now_epoch_s)), job.body)
-        duration_s = time.monotonic() - started_s
-    outcome = classify(
-        result, destination.permanent_statuses, now_epoch_s, credentials(destination, result), destination.url
-    )
-    answer = result if isinstance(result, Answer) else None
-    pinged = Pinged(
+    sent = await direct.send(_find(destinations, name), _job(name))
+    return Pinged(
         name,
-        delivered=isinstance(outcome, Delivered),
-        status=answer.status if answer else None,
-        duration_s=duration_s,
-        advice=advice(result, outcome),
-        response=kept_body(answer, credentials(destination, answer)).decode(errors="replace") if answer else "",
+        delivered=sent.delivered,
+        status=sent.status,
+        duration_s=sent.duration_s,
+        advice=advice(sent.result, sent.outcome),
+        response=sent.response,
+        error_class=sent.error_class,
+        detail=sent.detail,
     )
-    if isinstance(outcome, Delivered):
-        return pinged
-    error_class = ErrorClass.STATUS if isinstance(result, Answer) else result.error_class
-    return replace(pinged, error_class=error_class.value, detail=outcome.detail)
 
 
 async def record(database: Database, pinged: Pinged, *, actor: str, why: str | None) -> None:
@@ -110,16 +97,4 @@ def _find(destinations: Iterable[Destination], name: str) -> Destination:
 
 
 def _job(destination: str) -> Job:
-    body = json.dumps({"type": TOPIC, "destination": destination}).encode()
-    return Job(
-        id=0,
-        destination=destination,
-        topic=TOPIC,
-        entity_key=None,
-        idempotency_key=str(uuid.uuid4()),
-        content_type="application/json",
-        body=body,
-        headers={},
-        attempts=1,
-        claims=1,
-    )
+    return direct.unstored_job(destination, TOPIC, json.dumps({"type": TOPIC, "destination": destination}))

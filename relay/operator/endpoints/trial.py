@@ -1,24 +1,17 @@
 """Sends a test event to an endpoint at once, without a job."""
 
 import json
-import time
-import uuid
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Transaction
 from relay.errors import InvalidFieldError, RelayError
-from relay.http.sender import Sender
-from relay.model.delivery import Answer, Delivered, Job
+from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.endpoint import StoredEndpoint
+from relay.operator import direct
 from relay.operator.endpoints import allowance
 from relay.operator.endpoints.scope import Scope
-from relay.rules.classify import classify
-from relay.rules.endpoint_attempt import concealed
 from relay.rules.endpoint_destination import as_destination, origin_of
-from relay.rules.redact import credentials
-from relay.rules.request import headers
-from relay.rules.response import kept_body
 from relay.rules.topics import patterns_of
 
 
@@ -59,7 +52,18 @@ async def send_test(scope: Scope, name: str, topic: str | None = None) -> Trial:
         destination = as_destination(endpoint, scope.credentials(row), None, scope.policy, row.now_epoch_s)
         await allowance.take(scope, transaction, "test")
         await scope.record(transaction, "endpoint test", name, topic=job.topic)
-    return await _send(destination, job)
+    sent = await direct.send(destination, job, [("Relay-Test", "true")])
+    return Trial(
+        destination.name,
+        job.topic,
+        job.idempotency_key,
+        delivered=sent.delivered,
+        status=sent.status,
+        duration_s=sent.duration_s,
+        error=None if sent.delivered else f"{sent.error_class}: {sent.detail}",
+        response=sent.response,
+        request_headers=_shown(destination, sent.headers, job.body),
+    )
 
 
 async def _job(transaction: Transaction, name: str, topic: str | None, subscribed: list[str]) -> Job:
@@ -68,45 +72,7 @@ async def _job(transaction: Transaction, name: str, topic: str | None, subscribe
         topic = next((each for each in examples if set(patterns_of(each)) & set(subscribed)), "")
     if topic not in examples:
         raise InvalidFieldError("topic", "expected a topic of the catalogue")
-    return Job(
-        id=0,
-        destination=name,
-        topic=topic,
-        entity_key=None,
-        idempotency_key=str(uuid.uuid4()),
-        content_type="application/json",
-        body=(examples[topic] or json.dumps({"type": topic})).encode(),
-        headers={},
-        attempts=1,
-        claims=1,
-    )
-
-
-async def _send(destination: Destination, job: Job) -> Trial:
-    async with Sender() as sender:
-        if destination.url.startswith("https:"):
-            await sender.load_authorities(destination.tls)
-        now_epoch_s, started_s = time.time(), time.monotonic()
-        sent = [*headers(job, destination, int(now_epoch_s)), ("Relay-Test", "true")]
-        result = concealed(await sender.send(destination, sent, job.body))
-        duration_s = time.monotonic() - started_s
-    withheld = list(credentials(destination, result))
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld, destination.url)
-    if isinstance(result, Answer):
-        status, error_class, response = result.status, "status", kept_body(result, withheld)
-    else:
-        status, error_class, response = None, result.error_class.value, b""
-    return Trial(
-        destination.name,
-        job.topic,
-        job.idempotency_key,
-        delivered=isinstance(outcome, Delivered),
-        status=status,
-        duration_s=duration_s,
-        error=None if isinstance(outcome, Delivered) else f"{error_class}: {outcome.detail}",
-        response=response.decode(errors="replace"),
-        request_headers=_shown(destination, sent, job.body),
-    )
+    return direct.unstored_job(name, topic, examples[topic] or json.dumps({"type": topic}))
 
 
 def _shown(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:
