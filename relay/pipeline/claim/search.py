@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from relay.model.claim import START, Capacity, Cursor, FirstDue, Range, Scanned
+from relay.rules.overlap import Overlap
 from relay.text.times import EARLIEST
 
 PRIORITIES = (0, 1, 2, 3)
@@ -19,10 +20,7 @@ _PRIORITY_TURNS = 8
 # slots, are scarce. 3 and 8 have no common divisor, so every combination of the two orders occurs.
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
-# entries in front. The overlap is needed because `run_at` is the start of the producer's transaction, which may commit
-# after later ones. Each claim reads the dead entries in the overlap again, so most claims use the short overlap. Four
-# times a second, a claim uses the long one. The scout finds jobs that commit later still.
-_OVERLAP, _LONG_OVERLAP = timedelta(seconds=0.1), timedelta(seconds=2)
+# entries in front. The scout finds jobs that commit too late even for the long overlap.
 _LONG_OVERLAP_EVERY_S = 0.25
 # Claims from a backlog start at the first due row that the scout found, but only if they follow each other this
 # closely. Rarer claims would save little, and a job that they miss would wait long for the next claim.
@@ -43,8 +41,15 @@ class Search:
     """Says where the next claim searches, and records how far claims have come."""
 
     __slots__ = (
-        *("_backlog", "_began_s", "_continue_after", "_first_due", "_long_s"),
-        *("_read_up_to", "_turn", "_width", "only_usual"),
+        "_backlog",
+        "_began_s",
+        "_continue_after",
+        "_first_due",
+        "_overlap",
+        "_read_up_to",
+        "_turn",
+        "_width",
+        "only_usual",
     )
 
     def __init__(self) -> None:
@@ -53,8 +58,7 @@ class Search:
         self._width = 0
         self._turn = 0
         self._began_s = 0.0
-        # When the last claim with the long overlap began.
-        self._long_s = 0.0
+        self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S)
         # While a search goes on over several claims: the last row read in each range that has more.
         self._continue_after: dict[_RangeKey, Cursor] = {}
         # The `run_at` of the last row that the latest claim read.
@@ -79,9 +83,9 @@ class Search:
         `rested` says that no claim was planned until a NOTIFY arrived. Such claims are rare and take the long overlap.
         """
         self._turn += 1
-        overlap = _OVERLAP
-        if rested or self._began_s - self._long_s >= _LONG_OVERLAP_EVERY_S:
-            overlap, self._long_s = _LONG_OVERLAP, self._began_s
+        reach = self._overlap.reach(self._began_s, force_long=rested)
+        self._overlap.record(reach)
+        overlap = timedelta(seconds=reach.overlap_s)
         ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
         for key in [_USUAL] if only_usual else _range_keys(self._turn):
             width = self._rows(capacity, retries=key.retries)

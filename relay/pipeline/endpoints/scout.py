@@ -17,13 +17,12 @@ from relay.database.store.endpoints import FIRST, EndpointStore
 from relay.model.endpoint import NAME_LENGTH
 from relay.pipeline.endpoints.cache import EndpointCache
 from relay.rules.cooldown import Cooldown
+from relay.rules.overlap import Overlap
 
 _SHORTEST_PAUSE_S = 0.025
 # The poll, and a walk in a hurry, pause so many times as long as their statement took.
 _PAUSE_FACTOR = 3
-# `run_at` is the start of the producer's transaction, which may commit later. So a poll looks back further than to the
-# last one, and now and then much further.
-_OVERLAP_S, _LONG_OVERLAP_S, _LONG_EVERY_S = 0.1, 2.0, 0.5
+_LONG_OVERLAP_EVERY_S = 0.5
 _POLLED_JOBS = 1_000
 _WALKED = 1_000
 # No endpoint is loaded while so many wait for their claim, and no probe taken while so many wait for its end.
@@ -86,7 +85,7 @@ class EndpointScout:
         # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
         self._wanted: dict[str, None] = {}
         self._walked: dict[str, bool] = {}
-        self._polled_s = self._long_polled_s = time.monotonic()
+        self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S, now_s=time.monotonic())
         self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
         self._walked_to = FIRST
         # The walk hurries until it has come to its end so many times.
@@ -145,11 +144,10 @@ class EndpointScout:
     async def _poll(self) -> float:
         """Returns the seconds until the next poll."""
         began_s = time.monotonic()
-        is_long = began_s - self._long_polled_s >= _LONG_EVERY_S
-        since_s = self._long_polled_s - _LONG_OVERLAP_S if is_long else self._polled_s - _OVERLAP_S
-        polled = await self._store.poll(lookback_s=began_s - since_s, limit=_POLLED_JOBS)
+        reach = self._overlap.reach(began_s)
+        polled = await self._store.poll(lookback_s=began_s - reach.since_s, limit=_POLLED_JOBS)
         took_s = time.monotonic() - began_s
-        self._polled_s, self._long_polled_s = began_s, began_s if is_long else self._long_polled_s
+        self._overlap.record(reach)
         self._earliest_poll_s = time.monotonic() + max(_SHORTEST_PAUSE_S, _PAUSE_FACTOR * took_s)
         self._want_all(polled.names)
         if polled.more:
