@@ -13,10 +13,10 @@ from relay.rules.signing import endpoint_key
 from relay.text.escaping import printable_json
 from relay.text.json_text import read_json
 
-# outbox.check_endpoint has the same limits.
+# outbox.check_endpoint has the same two sizes, but measures headers as JSON text, and does not count them.
 LONGEST_URL = 2_048
 MOST_HEADER_BYTES = 8_192
-_MOST_HEADERS = 20
+MOST_HEADERS = 20
 
 
 def checked_url(text: str, policy: EndpointPolicy) -> str:
@@ -43,10 +43,8 @@ def checked_url(text: str, policy: EndpointPolicy) -> str:
 
 def checked_headers(headers: Mapping[str, str], policy: EndpointPolicy) -> tuple[tuple[str, str], ...]:
     """Return the headers in the order in which they are sent."""
-    if len(headers) > _MOST_HEADERS or sum(map(len, (*headers, *headers.values()))) > MOST_HEADER_BYTES:
-        raise InvalidFieldError(
-            "headers", f"at most {_MOST_HEADERS} are allowed, with {MOST_HEADER_BYTES} bytes in all"
-        )
+    if len(headers) > MOST_HEADERS or sum(map(len, (*headers, *headers.values()))) > MOST_HEADER_BYTES:
+        raise InvalidFieldError("headers", f"at most {MOST_HEADERS} are allowed, with {MOST_HEADER_BYTES} bytes in all")
     taken = {
         name.lower()
         for each, _ in policy.signatures
