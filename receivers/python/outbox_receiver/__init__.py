@@ -59,9 +59,9 @@ class SignatureError(ValueError):
 class Event:
     """A verified delivery. Only `key` and `body` are signed; the other fields are the relay's headers.
 
-    `sequence` orders the events of one `entity_key`; it is None at a tenant's endpoint, and if another program than
-    the relay sent the request. `redrive` says that an operator sent the job again, out of order. `tenant` is the job's
-    tenant, which only configured destinations are told.
+    `sequence` orders the events of one `entity_key`; it is None by default at a tenant's endpoint, and if another
+    program than the relay sent the request. `redrive` says that a person sent the job again, out of order. `tenant` is
+    the job's tenant, which only configured destinations are told.
     """
 
     key: str
