@@ -137,8 +137,9 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
 async def retry(context: click.Context, /, *, reset_attempts: bool, **options: Any) -> int:
     """Make jobs due now that wait for a retry, for example after their receiver was repaired.
 
-    Each keeps its place in its entity's order, its key and the attempts that it has used. If a circuit breaker is open,
-    `relay resume --now` ends its wait too. For dead letters, see `relay dead redrive`.
+    Each keeps its place in its entity's order, its key and the attempts that it has used. `relay resume --now` ends the
+    wait of an open circuit breaker, and `relay endpoint retry` that of a failing endpoint. For dead letters, see
+    `relay dead redrive`.
 
     \b
     Example: relay job retry --destination billing --dry-run
@@ -200,8 +201,9 @@ async def cancel(
 async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> int:
     """Erase the content of jobs, for example when a person asks for it. This cannot be undone.
 
-    Body, headers, entity key and stored responses are erased; ids, idempotency keys, topics, times and trace ids
-    remain. The jobs are discarded, and cannot be sent again. Without IDs the whole table is searched, in small steps.
+    Body, headers, entity key and stored responses are erased; ids, idempotency keys, tenants, topics, times and trace
+    ids remain. The jobs are discarded, and cannot be sent again. Without IDs the whole table is searched, in small
+    steps.
 
     \b
     Example: relay job erase --entity customer-42 --why "request 17" --dry-run

@@ -1,15 +1,16 @@
 """The command line: its commands and exit codes.
 
-| code | meaning                                                                                |
-|------|----------------------------------------------------------------------------------------|
-| 0    | success                                                                                |
-| 1    | `check`, `migrate --check`, `ping` or `demo` found a fault; or you declined to confirm |
-| 2    | wrong usage or invalid configuration                                                   |
-| 3    | the database is unreachable or refuses this user                                       |
-| 4    | the database schema is missing, or this version cannot use it                          |
-| 5    | refused, in whole or in part; standard error says why                                  |
-| 6    | standard output cannot be written; the command may have taken effect                   |
-| 130  | interrupted; commands for many jobs print how many they changed                        |
+| code | meaning                                                                                                 |
+|------|---------------------------------------------------------------------------------------------------------|
+| 0    | success                                                                                                 |
+| 1    | `check`, `migrate --check`, `ping`, `endpoint test` or `demo` found a fault; or you declined to confirm |
+| 2    | wrong usage or invalid configuration                                                                    |
+| 3    | the database is unreachable or refuses this user                                                        |
+| 4    | the database schema is missing, or this version cannot use it                                           |
+| 5    | refused, in whole or in part; standard error says why                                                   |
+| 6    | standard output cannot be written; the command may have taken effect                                    |
+| 130  | interrupted; commands for many jobs print how many they changed                                         |
+| 141  | the pipe of standard output was closed                                                                  |
 """
 
 import sys

@@ -88,8 +88,7 @@ async def operations(
 ) -> None:
     """List who did what, newest first.
 
-    These are redrives, discards, cancellations, retries, erasures, replays, routes, test deliveries, pauses,
-    resumptions, registrations and retirements.
+    These are the changes of jobs, destinations and endpoints, also those that tenants made, and test deliveries.
 
     \b
     Example: relay operations --destination billing --limit 20

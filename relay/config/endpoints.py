@@ -93,11 +93,11 @@ class EndpointsSection(Section):
     """Keys for the endpoints' URLs, headers and secrets, each from `openssl rand -base64 32`. The first encrypts, and
     all decrypt. Without its key an endpoint is lost, so keep a copy apart from the database's backups."""
     topics: dict[CatalogueName, TopicEntry] = Field(default={})
-    """The catalogue: the only topics that endpoints can receive."""
+    """The catalogue: the only topics that endpoints can receive. `relay sync` applies it, without a restart."""
     enabled: bool = True
-    """Set to `false` to route no more jobs to endpoints, and to refuse new endpoints. Waiting jobs are still sent."""
+    """With `false`, after `relay sync`, no endpoint gets new jobs and none can be added. Waiting jobs are sent."""
     max_per_tenant: Annotated[int, Field(ge=1, le=100), Number] = 20
-    """Maximum number of endpoints of one tenant."""
+    """Maximum number of endpoints of one tenant. `relay sync` applies it."""
     egress: Egress = "public"
     """Addresses that the relay may connect to for an endpoint. Link-local and cloud metadata addresses are always
     refused."""
@@ -114,7 +114,7 @@ class EndpointsSection(Section):
     """Maximum number of concurrent requests to all endpoints of a tenant from each replica."""
     retry: Retry = Retry()
     probe_cap_s: Seconds = 3_600.0
-    """Longest time between two requests to an endpoint that keeps failing."""
+    """Longest wait between two probes of a failing endpoint, unless its Retry-After is longer."""
     failing_after_s: Seconds = 300.0
     """Time without a delivery, while attempts fail, until the event `relay.endpoint.failing` is written."""
     disable_after_s: Seconds = 5 * _DAY_S

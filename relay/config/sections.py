@@ -48,7 +48,7 @@ class DatabaseSection(Section):
     listen_dsn: Dsn | None = None
     """Connection string for LISTEN, needed if `dsn` leads to a pooler in transaction mode. Default: `dsn`."""
     pool_size: Annotated[int, Field(ge=2, le=100), Number] = 4
-    """Connections of each replica, not counting the one that listens."""
+    """Connections of each replica, not counting the one that listens. The portal has as many of its own."""
     prepared_statements: bool = True
     """Set to `false` behind a pooler that does not support prepared statements."""
     connect_timeout_s: Seconds = 5.0
@@ -75,7 +75,7 @@ class ReplicaSection(Section):
     )
     """Name of the replica in leases, logs and metrics. Default: the host's name."""
     lease_s: Seconds = 60.0
-    """How long a claim is valid unless it is renewed. Must be greater than every destination's `deadline_s` + 5 s."""
+    """How long a claim is valid unless it is renewed. Must be greater than every `deadline_s` + 5 s."""
     poll_s: Seconds = 1.0
     """Longest time between two polls for due jobs while inserts do not wake the replica."""
     idle_poll_s: Seconds = 5.0
@@ -95,9 +95,9 @@ class ReplicaSection(Section):
     payload_budget_bytes: Annotated[int, Field(ge=1_048_576, le=1 << 40), Number] = 256 * 1_048_576
     """Maximum size of all payloads in flight together. At least 1 MiB, the size of the largest payload."""
     connection_budget: Annotated[int, Field(ge=8, le=1_000_000), Number] | None = None
-    """Maximum number of connections to all receivers together, busy or idle. Default: one for each 256 KiB of memory,
-    at most 16,384. The replica raises its soft limit of open files for them, and has fewer if the hard limit is too
-    low. `relay check` shows the result."""
+    """Maximum number of connections to all receivers together, busy or idle; endpoints, if configured, get half.
+    Default: one for each 256 KiB of memory, at most 16,384. The replica raises its soft limit of open files for them,
+    and has fewer if the hard limit is too low. `relay check` shows the result."""
 
 
 class RetentionSection(Section):
@@ -108,7 +108,7 @@ class RetentionSection(Section):
     as soon as it is delivered: the database writes less, but the job can no longer be looked up or sent again."""
     dead_s: Seconds | None = None
     """Age at which dead letters are deleted, whether anyone has seen them or not; this unblocks the later jobs of their
-    entities. Default: never; a person decides."""
+    entities. Default: never, but `endpoints.discard_after_s` ends those of endpoints."""
     attempt_s: Seconds = 7 * 86_400.0
     """Age at which records of failed attempts are deleted."""
     batch: Annotated[int, Field(ge=1, le=100_000), Number] = 1_000
@@ -145,10 +145,9 @@ class WebSection(Section):
     metrics_destinations: Annotated[int, Field(ge=0, le=100_000), Number] = 500
     """Maximum number of destinations with time series of their own. The metrics add up the others as `(others)`."""
     admin_token: Token | None = None
-    """Token that allows changes in the dashboard and the API; at least 20 characters. Default: changes are not
-    possible."""
+    """Token that allows everything in the dashboard and the API. Each token needs at least 20 characters."""
     viewer_token: Token | None = None
-    """Token for read access to the dashboard and the API. Default: only `admin_token` gives access."""
+    """Token for read access to the dashboard and the API."""
     endpoints_token: Token | None = None
     """Token with which an application manages its tenants' endpoints through the API. It opens no other route, and not
     the dashboard."""

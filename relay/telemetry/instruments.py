@@ -298,7 +298,10 @@ INSTRUMENTS = (
     _connections("relay.connections.busy", "{connection}", "Connections that carry a request.", lambda c: c.busy),
     _connections("relay.connections.idle", "{connection}", "Connections that are kept alive.", lambda c: c.idle),
     _connections(
-        "relay.connections.waiting", "{destination}", "Destinations in line for a connection.", lambda c: c.waiting
+        "relay.connections.waiting",
+        "{destination}",
+        "Configured destinations in line for a connection.",
+        lambda c: c.waiting,
     ),
     Instrument(
         "counter",
@@ -376,13 +379,13 @@ INSTRUMENTS = (
     _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks a lane, by reason."),
     _sampled("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
     _sampled("relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."),
-    _sampled("relay.jobs.unrouted", "{job}", (), "Jobs with a topic that no destination subscribes to."),
+    _sampled("relay.jobs.unrouted", "{job}", (), "Jobs that wait for a subscriber, or for their routing."),
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),
     _sampled("relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."),
     _sampled("relay.endpoint.backlog", "{job}", (), "Pending and blocked jobs of all endpoints."),
     _sampled("relay.endpoint.dead_letters", "{job}", (), "Dead letters of all endpoints."),
     _sampled("relay.tenants.failing", "{tenant}", (), "Tenants with a failing endpoint."),
-    _sampled("relay.tenants.newly_failing", "{tenant}", (), "Tenants with one that began to fail in the last hour."),
+    _sampled("relay.tenants.newly_failing", "{tenant}", (), "Tenants with an endpoint failing for under an hour."),
     _sampled("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),
     _sampled("relay.vacuum.horizon", "{transaction}", (), "Transactions since the oldest one that holds back vacuum."),
     _sampled("relay.vacuum.holder", "{row}", ("holder",), "Dead rows of the job table, by who holds back vacuum."),
@@ -400,7 +403,9 @@ INSTRUMENTS = (
 DISTRIBUTIONS = (
     _seconds("relay.attempt.duration", "Duration of attempts.", lambda c: c.attempt_s),
     _seconds("relay.delivery.latency", "Time from a job's insert, or its run_at, to the 2xx.", lambda c: c.latency_s),
-    _statements("relay.endpoint.latency", "s", "The same for all endpoints together.", lambda t: t.endpoints.latency_s),
+    _statements(
+        "relay.endpoint.latency", "s", "The delivery latency of all endpoints.", lambda t: t.endpoints.latency_s
+    ),
     _statements("relay.claim.duration", "s", "Duration of claims.", lambda t: t.claim_s),
     _statements("relay.claim.size", "{job}", "Jobs in each claim.", lambda t: t.claim_jobs),
     _statements("relay.settle.duration", "s", "Duration of settles.", lambda t: t.settle_s),

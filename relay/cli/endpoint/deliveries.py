@@ -25,6 +25,8 @@ async def send_test(
 ) -> int:
     """Send an endpoint the catalogue's example of a topic, once, from this machine. Exits with 1 unless it is accepted.
 
+    It counts toward endpoints.tests_per_hour.
+
     \b
     Example: relay endpoint test ep.3f9c0a51d2e47b8816aa --topic order.paid
     """

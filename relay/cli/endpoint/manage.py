@@ -160,7 +160,9 @@ async def show(context: click.Context, *, name: str, with_url: bool, as_json: bo
 async def change(
     context: click.Context, /, *, name: str, no_headers: bool, by: str, why: str | None, as_json: bool, **fields: Any
 ) -> None:
-    """Change an endpoint, also for its waiting jobs. A URL with another host, port or scheme removes the headers.
+    """Change an endpoint. A URL with another host, port or scheme removes the headers.
+
+    All changes but --topic also apply to its waiting jobs.
 
     \b
     Example: relay endpoint change ep.3f9c0a51d2e47b8816aa --url env:NEW_URL
@@ -247,7 +249,7 @@ COMMANDS = (
         "disable",
         oversight.disable,
         "Route no more jobs to an endpoint, and keep those that wait.\n\nOnly `relay endpoint enable` undoes it. The "
-        "tenant can read the reason.",
+        "tenant's API shows the reason.",
     ),
     _state_command("enable", oversight.enable, "Make an endpoint active, whoever has paused or disabled it."),
 )

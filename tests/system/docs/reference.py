@@ -45,8 +45,7 @@ This page is generated from the code by `make generate`.
 _RULES = """\
 ## Rules between keys
 
-- `deadline_s` + 5 < `replica.lease_s`, for `defaults` and every destination.
-- `deadline_s` + 5 < `replica.drain_s`.
+- Every `deadline_s` + 5 < `replica.lease_s` and `replica.drain_s`.
 - `replica.drain_s` + 10 ≤ `replica.termination_grace_s`: after the drain, a stopping replica still has to write the
   last outcomes and close its connections.
 - `retry.base_s` ≤ `retry.cap_s`.
@@ -55,6 +54,8 @@ _RULES = """\
 - `http://` to a host other than loopback requires `insecure_http: true`.
 - `tls.client_key_file` requires `tls.client_certificate_file`.
 - The headers `Authorization` and `Cookie` must be given by reference.
+- `endpoints` requires `keys` and `topics`, and `collect_disabled_s` ≤ `discard_after_s`.
+- `portal.port` must differ from `web.port`.
 """
 
 _FILES = """\
@@ -170,7 +171,8 @@ def _rows(section: Schema, sections: Mapping[str, Schema], prefix: str, above: s
         options = (schema, *schema.get("anyOf", ()), schema.get("items", {}), named)
         if name := "".join(option.get("$ref", "") for option in options).rpartition("/")[2]:
             kind, below = ("list of mappings", "[].") if "items" in schema else ("mapping", ".NAME." if named else ".")
-            yield f"| `{above}{key}` | {kind}{_variable(prefix, key)} | | {sections[name]['description']} |"
+            meaning = schema.get("description", sections[name]["description"]).replace("\n", " ")
+            yield f"| `{above}{key}` | {kind}{_variable(prefix, key)} | | {meaning} |"
             yield from _rows(sections[name], sections, "", f"{above}{key}{below}")
             continue
         default = "**required**" if key in required else _default(schema)
