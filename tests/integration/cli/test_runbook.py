@@ -24,6 +24,13 @@ VALUES ('r1', '0.1.0', now(), now() + interval '1 d', '{billing}', jsonb_build_o
     ON CONFLICT (name) DO UPDATE SET state = excluded.state
 """
 TIMEOUT = "timed out after 15.0 s"
+REPAIRED = r"[1-9] (retried|redriven|discarded)|every replica sends it a request"
+ENDPOINTS = {"RELAY_ENDPOINTS_KEYS": '[{"env": "KEY"}]', "RELAY_ENDPOINTS_TOPICS": '{"order.paid": {}}'}
+ENDPOINT = b"""
+INSERT INTO outbox.endpoint_setting (enabled, max_per_tenant, insecure_http, generation) VALUES (true, 1, false, 0);
+INSERT INTO outbox.topic (name, description, patterns, routed) VALUES ('order.paid', '', '{*}', true);
+SELECT outbox.add_endpoint('acme', 'https://acme.example/hooks')
+"""
 
 
 @pytest.fixture
@@ -54,21 +61,24 @@ async def printed(relay: Relay, command: str, **variables: str) -> str:
 @pytest.mark.usefixtures("troubles")
 async def test_every_symptom_has_a_command_that_shows_it(relay: Relay, connection: Connection) -> None:
     await connection.execute(REPLICA, ["certificate has expired"])
+    await connection.execute(ENDPOINT)
     await relay("pause", "search", "--by", "ada")
     for verb in ("pause", "resume"):
         await relay(verb, "billing", "--by", "ada")
     for symptom, command, seen, _ in table(PAGE, "symptom"):
         [typed] = inline_code(command)
         # Only `relay check` reads the signing secret.
-        out = await printed(relay, typed, SIGNING="")
+        out = await printed(relay, typed, SIGNING="", **ENDPOINTS)
         assert [code for code in inline_code(seen) if code not in out] == [], (symptom, out)
 
 
 def incidents() -> list[tuple[str, list[str], list[str]]]:
     """Returns the title of each incident, and its commands up to the cause and for the repair."""
-    found = re.findall(r"^## (.+?)$.*?```sh\n(.*?)```$", text(INCIDENTS), re.DOTALL | re.MULTILINE)
-    halves = [(title, block.partition("# repair\n")) for title, block in found]
-    return [(title, cause.splitlines(), repair.splitlines()) for title, (cause, _, repair) in halves]
+    found = []
+    for section in text(INCIDENTS).split("\n## ")[1:]:
+        cause, repair = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
+        found.append((section.partition("\n")[0], cause.splitlines(), repair.splitlines()))
+    return found
 
 
 def test_no_incident_takes_more_than_three_and_two_commands() -> None:
@@ -82,9 +92,11 @@ async def test_the_commands_for_four_incidents_print_what_is_said(relay: Relay, 
         detail = TIMEOUT if "hangs" in title else "certificate has expired"
         await connection.execute(REPLICA, [detail])
         await connection.execute("UPDATE outbox.job SET run_at = now() + interval '5 h' WHERE status = 'pending'")
-        for line in (*cause, *repair):
-            command, _, expected = line.partition("#")
-            assert expected.strip() in (out := await printed(relay, command)), (title, command, out)
+        for line in cause:
+            command, expected = line.split("# ")
+            assert expected in (out := await printed(relay, command)), (title, command, out)
+        for command in repair:
+            assert re.search(REPAIRED, out := await printed(relay, command)), (title, command, out)
 
 
 async def test_a_standby_is_reported_and_promoted(relay: Relay) -> None:
