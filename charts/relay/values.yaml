@@ -186,7 +186,7 @@ service:
   annotations: {}
 
 ingress:
-  # -- Whether an Ingress leads to the dashboard and the API, below `/admin`. They also need `config.web.admin_token`.
+  # -- Whether an Ingress leads to the dashboard and the API, below `config.web.admin_path`. They also need a token in `config.web`.
   enabled: false
   # -- Class of the Ingress. Empty: the cluster's default.
   className: ""
