@@ -61,7 +61,8 @@ class Event:
 
     `sequence` orders the events of one `entity_key`; it is None by default at a tenant's endpoint, and if another
     program than the relay sent the request. `redrive` says that a person sent the job again, out of order. `tenant` is
-    the job's tenant, which only configured destinations are told.
+    the job's tenant, which only configured destinations are told. `test` says that a person sent an example to a
+    tenant's endpoint: it has a real topic, so answer 2xx without an effect.
     """
 
     key: str
@@ -71,6 +72,7 @@ class Event:
     sequence: int | None = None
     redrive: bool = False
     tenant: str | None = None
+    test: bool = False
 
 
 def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> Event:
@@ -99,6 +101,7 @@ def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> E
         sequence=_number(sent.get("relay-sequence")),
         redrive=sent.get("relay-redrive") == "true",
         tenant=None if tenant is None else unquote(tenant),
+        test=sent.get("relay-test") == "true",
     )
 
 
@@ -149,7 +152,7 @@ def _keys(secrets: Iterable[str]) -> list[bytes]:
         except ValueError:
             raise ValueError("a secret is not whsec_ followed by base64") from None
         if len(keys[-1]) < 24:
-            raise ValueError(f"a secret has {len(keys[-1])} bytes; the relay's have at least 24")
+            raise ValueError(f"a secret has {len(keys[-1])} bytes, and at least 24 are needed: rotate it")
     if not keys:
         raise ValueError("no secret to verify with: pass at least one")
     return keys

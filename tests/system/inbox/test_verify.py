@@ -30,6 +30,11 @@ def test_the_event_has_what_the_producer_inserted() -> None:
     assert outbox.verify(signed(replace(JOB, entity_key=None)), JOB.body, [SECRET]).entity_key is None
 
 
+def test_a_test_event_is_told_from_a_real_one() -> None:
+    marked = [outbox.verify(signed() | more, JOB.body, [SECRET]).test for more in ({}, {"Relay-Test": "true"})]
+    assert marked == [False, True]
+
+
 def test_the_tenant_is_decoded() -> None:
     assert outbox.verify(signed() | {"Relay-Tenant": "Zo%C3%AB%20100%25"}, JOB.body, [SECRET]).tenant == "Zoë 100%"
 
