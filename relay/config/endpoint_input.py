@@ -33,6 +33,8 @@ def checked_url(text: str, policy: EndpointPolicy) -> str:
     except ValueError as error:
         # The advice for the configuration does not apply to a tenant.
         raise InvalidFieldError("url", str(error).removesuffix(" with a secret reference")) from None
+    if len(url) > LONGEST_URL:  # the stored form is checked again at each change
+        raise InvalidFieldError("url", f"has more than {LONGEST_URL} characters once it is percent-encoded")
     if url.startswith("http:") and not policy.insecure_http:
         raise InvalidFieldError("url", "plain http is not allowed; use https")
     name = host(url)

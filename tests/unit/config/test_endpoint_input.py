@@ -50,6 +50,7 @@ def test_a_url_is_stored_in_ascii_and_with_a_path(policy: EndpointPolicy, entere
         *("https://acme.example:0", "https://acme.example:99999", "https://acme .example", "https://acme.example/\r\n"),
         *("https://127.0.0.1", "https://10.0.0.1", "https://[::1]", "https://[::ffff:10.0.0.1]", "https://2130706433"),
         "https://acme.example/" + "x" * 2048,
+        "https://acme.example/" + '"' * 1000,  # too long once it is percent-encoded
     ],
     ids=lambda start: start[:40],
 )
