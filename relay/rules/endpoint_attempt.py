@@ -19,6 +19,9 @@ from relay.model.destination import Destination
 
 # An abandoned or misconfigured endpoint answers every job with one of these.
 _UNUSABLE = frozenset({*range(300, 400), 401, 403, 404, 405})
+# The job that got a 410 must be due when a person has enabled the endpoint. It still waits a little, because the
+# endpoint is not disabled while an application has locked its row.
+_GONE_DELAY_S = 5.0
 
 
 class EndpointOutcome(NamedTuple):
@@ -56,6 +59,8 @@ def judged(attempt: AttemptResult, result: Result, destination: Destination) -> 
     asked_s = None if settlement.pauses else attempt.retry_after_s
     wait_s = min(asked_s, destination.retry.retry_after_cap_s) if asked_s else None
     health = Health(tenancy.version, answered=signal == "success", gone=settlement.pauses, wait_s=wait_s)
+    if health.gone:
+        settlement = replace(settlement, delay_s=min(settlement.delay_s, _GONE_DELAY_S))
     if tenancy.probing and not health.answered:
         settlement = replace(settlement, status="pending", delay_s=0.0, charged=False, holds_lane=False)
     return AttemptResult(replace(settlement, pauses=False, health=health), signal, attempt.retry_after_s)

@@ -85,6 +85,16 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
     assert await value(connection, "SELECT count(*) FROM outbox.destination") == 0
 
 
+async def test_the_job_that_got_the_410_keeps_no_long_backoff(installation, connection, receiver):
+    await enable(installation, {"retry": {"base_s": 3600}})
+    await add(connection, "acme", receiver.url())
+    await insert(connection, "acme", 0, "order-1")
+    receiver.answer = status(410)
+    await installation.start()
+    await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
+    assert await value(connection, "SELECT run_at < now() + interval '10 s' FROM outbox.job WHERE status = 'pending'")
+
+
 async def test_an_endpoint_that_collects_misses_nothing_after_a_410(installation, connection, receiver):
     await enable(installation, {"collect_disabled_s": 3600})
     await connection.execute(SUBSCRIBE)
