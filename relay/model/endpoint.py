@@ -113,5 +113,5 @@ class EndpointPolicy:
 class EndpointWarning:
     """What is probably not meant in an endpoint that was saved. Its tenant may read `text`."""
 
-    code: Literal["no_allowed_address", "duplicate_url", "headers_removed"]
+    code: Literal["no_allowed_address", "duplicate_url", "headers_removed", "not_retried"]
     text: str

@@ -84,6 +84,12 @@ async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointStat
     due that wait for a retry. Both together need one test of the tenant's allowance.
     Raises NotFoundError, InvalidFieldError or UnreadableCredentialsError.
     """
+    await write_change(scope, name, fields, state=state)
+    return await viewing.show(scope, name, with_url=True)
+
+
+async def write_change(scope: Scope, name: str, fields: Fields, *, state: EndpointState | None = None) -> bool:
+    """Commits a `change`. Returns False if jobs keep waiting although it may have repaired the endpoint."""
     async with scope.transaction() as transaction:
         row = await scope.lock(transaction, name)
         fields = _checked(scope, fields)
@@ -101,9 +107,7 @@ async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointStat
             repaired = sealing.may_repair(before, judged)
         if (fields.url, fields.headers) != (None, None) or state not in {None, row.state}:
             counted = await allowance.count_probe(scope, transaction, row, active=(state or row.state) == "active")
-        if repaired:
-            await retrying.after_change(scope, transaction, name, counted=counted)
-    return await viewing.show(scope, name, with_url=True)
+        return not repaired or await retrying.after_change(scope, transaction, name, counted=counted)
 
 
 async def pause(scope: Scope, name: str) -> Endpoint:

@@ -80,19 +80,21 @@ async def retry_job(scope: Scope, job_id: int) -> EndpointJob:
     return await find_job(scope, job_id)
 
 
-async def after_change(scope: Scope, transaction: Transaction, name: str, *, counted: bool) -> None:
+async def after_change(scope: Scope, transaction: Transaction, name: str, *, counted: bool) -> bool:
     """Ends the backoff of jobs that failed at another URL or with other headers. Beyond the allowance, it stays.
 
-    The change may have been `counted` already, for its probe.
+    The change may have been `counted` already, for its probe. Returns False if a backoff or a planned probe stays.
     """
-    if not (await _waits(scope, transaction, name)).backoff:
-        return
+    found = await _waits(scope, transaction, name)
+    if not found.backoff:
+        return not found.probe
     if not counted:
         try:
             await allowance.take(scope, transaction, "test")
         except AllowanceError:
-            return
+            return False
     await _end_backoff(scope, transaction, name)
+    return True
 
 
 async def _lock_active(scope: Scope, transaction: Transaction, name: str) -> None:

@@ -23,6 +23,9 @@ _NO_ADDRESS = EndpointWarning(
 _HEADERS_REMOVED = EndpointWarning(
     "headers_removed", "the headers were removed, because the URL has another scheme, host or port; set them again"
 )
+_NOT_RETRIED = EndpointWarning(
+    "not_retried", "the waiting jobs were not retried, because the tenant has used up its tests for this hour"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,13 +50,16 @@ class Saving:
         return replace(added, warnings=await self._of_url(scope, added.endpoint, before))
 
     async def change(self, scope: Scope, name: str, wanted: Fields) -> ChangedEndpoint:
-        """Like `changes.change`. Only a change that has a URL gets warnings."""
+        """Like `changes.change`. Only a change that has a URL or headers gets warnings."""
         before = [] if wanted.url is None else await viewing.list_endpoints(scope, with_url=True)
-        changed = await changes.change(scope, name, wanted)
+        retried = await changes.write_change(scope, name, wanted)
+        changed = await viewing.show(scope, name, with_url=True)
         warnings = [] if wanted.url is None else await self._of_url(scope, changed, before)
         had_headers = any(each.header_names for each in before if each.name == name)
         if had_headers and wanted.headers is None and not changed.header_names:
             warnings.append(_HEADERS_REMOVED)
+        if not retried and changed.state == "active":
+            warnings.append(_NOT_RETRIED)
         values = {each.name: getattr(changed, each.name) for each in fields(changed)}
         return ChangedEndpoint(**values, warnings=warnings)
 

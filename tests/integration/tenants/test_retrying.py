@@ -11,6 +11,7 @@ from relay.maintenance.endpoints import EndpointKeeper
 from relay.operator.endpoints import backlog, changes, retrying, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.retrying import Retried
+from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, DONE, URL, added, job, rows, with_policy
@@ -109,6 +110,17 @@ async def test_retries_and_changes_share_one_allowance(acme: Scope, connection: 
     assert (await changes.change(scope, name, Fields(URL))).url == URL
     await do_chores(keeper(scope))
     assert (await due(connection), await is_sent_to(scope, name)) == ([], False)
+
+
+@pytest.mark.parametrize("waiting", [BACK_OFF, PROBING], ids=["backoff", "probe"])
+async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme, connection, waiting) -> None:
+    scope, name = with_policy(acme, tests_per_hour=1), await added(acme)
+    await job(connection, "acme")
+    warnings = []
+    for fields in (Fields(NEW_URL), Fields(URL), Fields(headers={"X-Key": "1"}), Fields(description="shop")):
+        await connection.execute(waiting.encode())
+        warnings.append([each.code for each in (await Saving().change(scope, name, fields)).warnings])
+    assert warnings == [[], ["not_retried"], ["not_retried"], []]
 
 
 async def test_a_retry_that_ends_no_wait_is_not_counted(acme: Scope, connection: Connection) -> None:
