@@ -244,8 +244,22 @@ def demo(seconds: int, as_json: bool, tenants: bool) -> None:
 
 
 _COMMANDS = (
-    *(listen, status, job, dead, replay, backfill, route, ping, pause, resume),
-    *(tail, operations, advance_ids, disarm_copy, filter_trial, endpoint),
+    listen,
+    status,
+    job,
+    dead,
+    replay,
+    backfill,
+    route,
+    ping,
+    pause,
+    resume,
+    tail,
+    operations,
+    advance_ids,
+    disarm_copy,
+    filter_trial,
+    endpoint,
 )
 for _command in _COMMANDS:
     main.add_command(_command)

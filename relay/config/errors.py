@@ -30,8 +30,19 @@ OWN_KEYS = {
 }
 # The values of these keys, and of all keys below them, are never shown.
 _SECRET_KEYS = {
-    *("dsn", "listen_dsn", "password", "url", "secrets", "signatures", "auth", "headers", "proxy"),
-    *("admin_token", "viewer_token", "endpoints_token", "keys"),
+    "dsn",
+    "listen_dsn",
+    "password",
+    "url",
+    "secrets",
+    "signatures",
+    "auth",
+    "headers",
+    "proxy",
+    "admin_token",
+    "viewer_token",
+    "endpoints_token",
+    "keys",
 }
 _EXPECTED = {"dict_type": "a mapping", "model_type": "a mapping", "tuple_type": "a list", "frozen_set_type": "a list"}
 

@@ -19,14 +19,39 @@ from relay.text.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
 _UNCHANGED = (
-    *("topics", "deadline_s", "connect_timeout_s", "connection_max_age_s", "max_in_flight", "rate_per_s"),
-    *("max_in_flight_total", "rate_per_s_total", "permanent_statuses", "on_dead", "key_form", "key_suffix", "egress"),
-    *("failing_after_s", "pause_after_s", "blocked_after_s", "max_age_s", "latest_only", "filter"),
+    "topics",
+    "deadline_s",
+    "connect_timeout_s",
+    "connection_max_age_s",
+    "max_in_flight",
+    "rate_per_s",
+    "max_in_flight_total",
+    "rate_per_s_total",
+    "permanent_statuses",
+    "on_dead",
+    "key_form",
+    "key_suffix",
+    "egress",
+    "failing_after_s",
+    "pause_after_s",
+    "blocked_after_s",
+    "max_age_s",
+    "latest_only",
+    "filter",
 )
 _OF_EACH_ENDPOINT = ("deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s")
 _OF_ALL_ENDPOINTS = (
-    *("reveal", "enabled", "insecure_http", "max_per_tenant", "max_in_flight_per_tenant", "probe_cap_s"),
-    *("disable_after_s", "discard_after_s", "rotation_overlap_s", "tests_per_hour", "resends_per_hour"),
+    "reveal",
+    "enabled",
+    "insecure_http",
+    "max_per_tenant",
+    "max_in_flight_per_tenant",
+    "probe_cap_s",
+    "disable_after_s",
+    "discard_after_s",
+    "rotation_overlap_s",
+    "tests_per_hour",
+    "resends_per_hour",
     "collect_disabled_s",
 )
 

@@ -33,8 +33,16 @@ _TOKEN = re.compile(r"[!-~]+")
 _NOT_BEARER = {"mac", "pop", "dpop"}
 # RFC 6749, section 5.2, and RFC 8707. Anything else in an error response may repeat the client's secret.
 _ERRORS = (
-    *("invalid_request", "invalid_client", "invalid_grant", "unauthorized_client", "unsupported_grant_type"),
-    *("invalid_scope", "invalid_target", "access_denied", "server_error", "temporarily_unavailable"),
+    "invalid_request",
+    "invalid_client",
+    "invalid_grant",
+    "unauthorized_client",
+    "unsupported_grant_type",
+    "invalid_scope",
+    "invalid_target",
+    "access_denied",
+    "server_error",
+    "temporarily_unavailable",
 )
 
 

@@ -73,8 +73,17 @@ class Account:
     """What the rule knows of one destination. Only `FairSlots` changes it."""
 
     __slots__ = (
-        *("answered_s", "fails", "falters_left", "held", "held_of_quarter"),
-        *("name", "slow", "standing", "takes_s", "tenant", "waits"),
+        "answered_s",
+        "fails",
+        "falters_left",
+        "held",
+        "held_of_quarter",
+        "name",
+        "slow",
+        "standing",
+        "takes_s",
+        "tenant",
+        "waits",
     )
 
     def __init__(self, name: str, tenant: str = "") -> None:

@@ -36,13 +36,33 @@ from relay.rules.signing import hmac_headers, signature
 # In lower case. The table's constraint job_headers_leave_reserved_names_alone has the same names.
 RESERVED_HEADERS = frozenset(
     {
-        *("content-type", "user-agent", "idempotency-key", "traceparent", "tracestate"),
-        *("webhook-id", "webhook-timestamp", "webhook-signature"),
-        *("relay-topic", "relay-entity-key", "relay-sequence", "relay-attempt", "relay-redrive", "relay-tenant"),
-        *("host", "content-length", "transfer-encoding", "expect"),
+        "content-type",
+        "user-agent",
+        "idempotency-key",
+        "traceparent",
+        "tracestate",
+        "webhook-id",
+        "webhook-timestamp",
+        "webhook-signature",
+        "relay-topic",
+        "relay-entity-key",
+        "relay-sequence",
+        "relay-attempt",
+        "relay-redrive",
+        "relay-tenant",
+        "host",
+        "content-length",
+        "transfer-encoding",
+        "expect",
         # Hop-by-hop headers (RFC 9110, section 7.6.1).
-        *("connection", "keep-alive", "te", "trailer", "upgrade"),
-        *("proxy-authenticate", "proxy-authorization", "proxy-connection"),
+        "connection",
+        "keep-alive",
+        "te",
+        "trailer",
+        "upgrade",
+        "proxy-authenticate",
+        "proxy-authorization",
+        "proxy-connection",
     }
 )
 RESERVED_PREFIXES = ("relay-", "webhook-", "proxy-")

@@ -242,7 +242,12 @@ async def _erase_all(scope: Scope, *, dry_run: bool) -> erasure.ErasedTenant:
 
 
 COMMANDS = (
-    *(add, list_, show, change, delete, erase_tenant),
+    add,
+    list_,
+    show,
+    change,
+    delete,
+    erase_tenant,
     _state_command("pause", changes.pause, "Keep the jobs of an endpoint, also new ones. Its tenant can resume it."),
     _state_command("resume", changes.resume, "Make an endpoint active, unless the operator has disabled it."),
     _state_command(

@@ -39,8 +39,23 @@ T = TypeVar("T")
 # How many jobs one page may have.
 _LARGEST_PAGE = 100
 _FIELDS = {
-    *("ids", "destination", "topic", "entity", "since", "until", "limit", "rate"),
-    *("dry_run", "force", "delivered", "reset_attempts", "discard", "now", "for", "why", "by"),
+    "ids",
+    "destination",
+    "topic",
+    "entity",
+    "since",
+    "until",
+    "limit",
+    "rate",
+    "dry_run",
+    "force",
+    "delivered",
+    "reset_attempts",
+    "discard",
+    "now",
+    "for",
+    "why",
+    "by",
 }
 # The fields that limit a change. If one of them were ignored in the query, more would change than was asked for.
 _LIMITING = ("dry_run", "destination", "topic", "entity", "since", "until", "limit", "for")

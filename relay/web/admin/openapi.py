@@ -36,27 +36,35 @@ from relay.web.admin.service import JobView, Overview
 
 # The types that responses contain. Those of their fields are added.
 _TYPES = (
+    Added,
     Cancelled,
     ChangedEndpoint,
+    CurrentSecret,
+    Deleted,
+    EndpointJobDetails,
+    EndpointJobPage,
+    ErasedTenant,
     Forecast,
+    FoundEndpoints,
     JobPage,
     JobSummary,
     JobView,
     Minute,
     Operation,
     Overview,
-    Pinged,
     PingRequest,
+    Pinged,
     Plan,
-    Replay,
     PortalLink,
     PortalRevocation,
+    Replay,
     Report,
+    Resent,
     Retried,
     Routed,
     Step,
     TenantOutcomes,
-    *(Added, CurrentSecret, Deleted, EndpointJobDetails, EndpointJobPage, ErasedTenant, FoundEndpoints, Resent, Trial),
+    Trial,
 )
 _SCHEMA = "#/components/schemas/{model}"
 

@@ -16,8 +16,17 @@ COUNT = "SELECT count(*) FROM outbox.endpoint"
 # Whatever an error must not repeat has the word `token`.
 INVALID: dict[str, list[object]] = {
     "url": [
-        *("", "acme.example/token", "ftp://acme.example/token", "http://acme.example/token", "https:///token"),
-        *("https://user:token@acme.example/", f"{URL}#token", f"{URL} x", f"{URL}\n", f"{URL}é", URL + "x" * 2048),
+        "",
+        "acme.example/token",
+        "ftp://acme.example/token",
+        "http://acme.example/token",
+        "https:///token",
+        "https://user:token@acme.example/",
+        f"{URL}#token",
+        f"{URL} x",
+        f"{URL}\n",
+        f"{URL}é",
+        URL + "x" * 2048,
     ],
     "topics": ["{}", "{internal}", "{relay.*}", "{order.paid,NULL}", "{{*},{*}}", "{" + "*," * 100 + "*}"],
     "description": ["x" * 1025],

@@ -92,7 +92,10 @@ async def job(
         connection,
         "INSERT INTO outbox.job (tenant, topic, entity_key, destination, payload)"
         """ VALUES (%s, %s, %s, %s, '{"order_id": 7}') RETURNING id""",
-        *(tenant, topic, entity_key, destination),
+        tenant,
+        topic,
+        entity_key,
+        destination,
     )
     if state:
         values = [sql.SQL("{} = {}").format(sql.Identifier(name), sql.SQL(text)) for name, text in state.items()]

@@ -180,9 +180,20 @@ async def test_an_error_names_its_field_and_nothing_is_written(
 ) -> None:
     before, path = await stored(connection), f"{API}/v1/tenants/acme/endpoints"
     for field, value in (
-        *(("url", 7), ("url", "mailto:a"), ("topics", "*"), ("topics", [1]), ("topics", ["internal"])),
-        *(("headers", {"X-A": 1}), ("filter", {"path": "\0"}), ("secret", "a"), ("idempotency_key", ""), ("uri", URL)),
-        *(("by", "\0"), ("by", "x" * 81), ("why", "\0"), ("why", "x" * 1_001)),
+        ("url", 7),
+        ("url", "mailto:a"),
+        ("topics", "*"),
+        ("topics", [1]),
+        ("topics", ["internal"]),
+        ("headers", {"X-A": 1}),
+        ("filter", {"path": "\0"}),
+        ("secret", "a"),
+        ("idempotency_key", ""),
+        ("uri", URL),
+        ("by", "\0"),
+        ("by", "x" * 81),
+        ("why", "\0"),
+        ("why", "x" * 1_001),
     ):
         answer = await application.post(path, content=json.dumps({"url": URL, field: value}))
         assert (answer.status_code, answer.json()["field"]) == (400, field)

@@ -36,9 +36,9 @@ async def test_every_count_leads_to_as_many_jobs(
         " locked_until = now() + interval '1 h' WHERE id = %s",
         (seeded.waits,),
     )
+    need_attention, destinations, entities, unrouted = [5, 1, 11, 1], [1, 1, 20, 5, 1, 11, 1], [6, 7, 7], [1]
     expected = {
-        # What needs attention, the destinations, the entities, and the unrouted jobs.
-        "/": [5, 1, 11, 1, *(1, 1, 20, 5, 1, 11, 1), *(6, 7, 7), 1],
+        "/": need_attention + destinations + entities + unrouted,
         "/destinations/billing": [1, 1, 20, 5, 5],
         "/dead": [6, 7, 7],
         f"/jobs/{seeded.heads[0]}": [6],

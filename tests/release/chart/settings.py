@@ -42,8 +42,18 @@ _KINDS: Mapping[str, Schema] = {
     },
 }
 _KEPT = {
-    *("type", "const", "enum", "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"),
-    *("minLength", "maxLength", "pattern", "description", "uniqueItems"),
+    "type",
+    "const",
+    "enum",
+    "minimum",
+    "maximum",
+    "exclusiveMinimum",
+    "exclusiveMaximum",
+    "minLength",
+    "maxLength",
+    "pattern",
+    "description",
+    "uniqueItems",
 }
 _ELSEWHERE = {
     *((section, key) for section in ("web", "portal") for key in ("host", "port")),

@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -66,7 +67,8 @@ class Terminal:
         """A command that runs until the context ends, at most."""
         typed = re.sub(r"(?<=namespace )outbox(?![\w-])", self.namespace, command)
         process = await asyncio.create_subprocess_exec(
-            *("bash", "-e", "-o", "pipefail", "-c", typed),
+            *shlex.split("bash -e -o pipefail -c"),
+            typed,
             cwd=self.folder,
             env=self._environment,
             stdin=subprocess.DEVNULL,

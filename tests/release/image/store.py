@@ -6,6 +6,7 @@ mmdebstrap, with a Python of this machine in /usr/local.
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import tarfile
@@ -21,19 +22,29 @@ TOOLS = ("buildah", "podman", "runc", "mmdebstrap", "iptables")
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
 # What the modules of Python's standard library are linked with, and the shell and programs of the Dockerfile.
 PACKAGES = (
-    *("ca-certificates", "libbz2-1.0", "libexpat1", "libffi8", "liblzma5"),
-    *("libsqlite3-0", "libssl3", "libuuid1", "zlib1g"),
-    *("base-files", "coreutils", "dash", "libc-bin", "sed"),
+    "ca-certificates",
+    "libbz2-1.0",
+    "libexpat1",
+    "libffi8",
+    "liblzma5",
+    "libsqlite3-0",
+    "libssl3",
+    "libuuid1",
+    "zlib1g",
+    "base-files",
+    "coreutils",
+    "dash",
+    "libc-bin",
+    "sed",
 )
 # The documentation that Debian's slim images leave out, and what of Python is not for running programs.
 UNWANTED = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "/usr/share/info/*")
 # Python's own image deletes all bytecode and tests too.
 LEFT_OUT = {"__pycache__", "idlelib", "site-packages", "test", "tests", "tkinter", "turtledemo"}
-HARDENED = (
-    *("--read-only", "--read-only-tmpfs=false", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"),
-    *("--network", "host", "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=1024:1024"),
-    # It asks for a systemd; the test runs the command of the health check itself.
-    "--no-healthcheck",
+# Podman's health check asks for a systemd; the test runs the command of the health check itself.
+HARDENED = shlex.split(
+    "--read-only --read-only-tmpfs=false --cap-drop ALL --security-opt no-new-privileges"
+    " --network host --ulimit nofile=1024:1024 --ulimit nproc=1024:1024 --no-healthcheck"
 )
 
 

@@ -86,7 +86,13 @@ def test_compose_accepts_the_file(profile: tuple[str, ...]) -> None:
 
 def test_monitoring_starts_only_with_its_profile() -> None:
     assert set(compose("config", "--services").split()) == {
-        *("postgres", "migrate", "sync", "relay", "second-relay", "receiver", "producer")
+        "postgres",
+        "migrate",
+        "sync",
+        "relay",
+        "second-relay",
+        "receiver",
+        "producer",
     }
 
 

@@ -80,8 +80,13 @@ def test_a_replacement_needs_a_reason(tmp_path: Path) -> None:
 
 def test_a_command_or_route_that_the_scenario_does_not_call_is_named() -> None:
     found = {
-        *("command relay job show --json: flag", "command relay job showcase --json: flag"),
-        *("route GET /v1/jobs", "route GET /v1/jobs/{id}: path id", "route POST /v1/jobs"),
-        *("json relay job show ID: id: number", "json GET /v1/jobs/ID: id: number", "json GET /v1/jobs?limit=1: jobs"),
+        "command relay job show --json: flag",
+        "command relay job showcase --json: flag",
+        "route GET /v1/jobs",
+        "route GET /v1/jobs/{id}: path id",
+        "route POST /v1/jobs",
+        "json relay job show ID: id: number",
+        "json GET /v1/jobs/ID: id: number",
+        "json GET /v1/jobs?limit=1: jobs",
     }
     assert lists.unvisited(found) == ["POST /v1/jobs", "relay job showcase"]

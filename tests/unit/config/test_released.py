@@ -20,10 +20,21 @@ def test_a_directive_is_accepted(loaded: Load, head):
 @pytest.mark.parametrize(
     ("head", "written", "number"),
     [
-        *(("", "010", 10), (OLD, "010", 8), (OLD, "!!int 010", 8), (OLD, "'010'", 10), (OLD, "08", 8)),
-        *((OLD, "1:30", 90), (OLD, "1:00:00", 3_600), (OLD, "1:30.5", 90.5)),
-        *(("", "86_400", 86_400), ("", "1__0", 10), ("", "1_0.5", 10.5), ("", "!!float 1_0", 10)),
-        *(("", "0b11", 3), ("", "+0x10", 16), ("", "0o1_0", 8)),
+        ("", "010", 10),
+        (OLD, "010", 8),
+        (OLD, "!!int 010", 8),
+        (OLD, "'010'", 10),
+        (OLD, "08", 8),
+        (OLD, "1:30", 90),
+        (OLD, "1:00:00", 3_600),
+        (OLD, "1:30.5", 90.5),
+        ("", "86_400", 86_400),
+        ("", "1__0", 10),
+        ("", "1_0.5", 10.5),
+        ("", "!!float 1_0", 10),
+        ("", "0b11", 3),
+        ("", "+0x10", 16),
+        ("", "0o1_0", 8),
     ],
 )
 def test_a_number_has_the_value_of_the_files_version(loaded: Load, head, written, number):
@@ -58,7 +69,9 @@ def test_an_alias_stands_for_the_latest_anchor_of_its_name(loaded: Load, name):
 
 def test_ipv6_networks_need_no_quotes(loaded: Load):
     assert loaded("defaults: {egress: [10.0.0.0/8, ::1/128, fd00::]}").defaults.egress == (
-        *("10.0.0.0/8", "::1/128", "fd00::/128"),
+        "10.0.0.0/8",
+        "::1/128",
+        "fd00::/128",
     )
 
 

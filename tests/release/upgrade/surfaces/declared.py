@@ -32,8 +32,14 @@ DOCUMENTED = {
     "relay.producer": ("Job", "asyncpg", "psycopg", "sqlalchemy"),
     "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn", "outbox_endpoints"),
     "relay.testing.Outbox": (
-        *("delivered", "discarded", "fail_next", "forward_to", "nothing_waits"),
-        *("add_endpoint", "endpoint_url", "received_by"),
+        "delivered",
+        "discarded",
+        "fail_next",
+        "forward_to",
+        "nothing_waits",
+        "add_endpoint",
+        "endpoint_url",
+        "received_by",
     ),
 }
 
