@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.model.endpoint import EndpointLabel, is_endpoint
+from relay.model.job_state import FailedAttempt, JobState
 from relay.operator.audit import Operation
 from relay.operator.check import Finding
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
@@ -20,7 +21,6 @@ from relay.operator.timeline import Moment
 from relay.rules.discard import described
 from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
-from relay.rules.why import FailedAttempt, JobState
 from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped, printable_json
 from relay.text.json_text import write_json

@@ -12,6 +12,7 @@ from relay.database.store import lanes
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.endpoint import PREFIX, is_endpoint
+from relay.model.job_state import DisabledEndpoint, EarlierDelivery, FailedAttempt, Holder, JobState, LastOperation
 from relay.operator.audit import Operation
 from relay.operator.backfill_state import being_backfilled
 from relay.operator.endpoint_rows import endpoint_rows
@@ -19,16 +20,7 @@ from relay.operator.timeline import Moment, timeline
 from relay.rules.condition import Condition, summarise
 from relay.rules.endpoint_why import EndpointCondition
 from relay.rules.operations.cancel import CANCELLABLE
-from relay.rules.why import (
-    DisabledEndpoint,
-    EarlierDelivery,
-    FailedAttempt,
-    Holder,
-    JobState,
-    LastOperation,
-    why,
-    why_of_endpoint,
-)
+from relay.rules.why import why, why_of_endpoint
 
 # How many rows of each index a search by key scans, and how many jobs it returns; see find.sql.
 REACH = 100_000

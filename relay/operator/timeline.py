@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from relay.model.job_state import FailedAttempt, JobState
 from relay.operator.audit import Operation
 from relay.rules.discard import described
 from relay.rules.request import valid_traceparent
-from relay.rules.why import FailedAttempt, JobState
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,10 +11,10 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.delivery import LARGEST_ID
+from relay.model.job_state import EarlierDelivery
 from relay.operator.endpoints.scope import Scope, check_text
 from relay.operator.jobs import DELIVERIES, readable
 from relay.rules.backoff import schedule_s
-from relay.rules.why import EarlierDelivery
 from relay.text.times import LATEST
 
 EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]

@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from relay.errors import FieldCode
 from relay.model.codes import DisabledCode, FailureCode, coded_detail, coded_error, disabled_code, faulty_field
+from relay.model.job_state import EarlierDelivery
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.why import EarlierDelivery
 from relay.text.counts import counted
 from relay.text.times import duration
 

@@ -5,8 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
+from relay.model.job_state import FailedAttempt, Holder, JobState, LastOperation
 from relay.rules.condition import Condition
-from relay.rules.why import FailedAttempt, Holder, JobState, LastOperation, why
+from relay.rules.why import why
 
 AT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 HOLDER = Holder(
