@@ -10,7 +10,7 @@ import click
 from relay.model.endpoint import EndpointLabel, is_endpoint
 from relay.model.job_state import FailedAttempt, JobState
 from relay.operator.audit import Operation
-from relay.operator.check import Finding
+from relay.operator.check.finding import Finding
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
 from relay.operator.jobs import JobDetails
 from relay.operator.listing import ListedJob

@@ -16,7 +16,7 @@ from relay.model.claim import Range
 from relay.model.delivery import ErrorClass, Failure, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from relay.model.served import ServedDestinations
-from relay.operator.check import missing_privileges
+from relay.operator.check.database import missing_privileges
 from relay.operator.registry import Destinations
 from tests.integration.database.jobs import settled_ids
 from tests.integration.schema.rows import Connection, insert

@@ -1,0 +1,86 @@
+"""Checks what needs no database: the configuration, the files that it names, and the limits of this machine."""
+
+from collections.abc import Iterator, Sequence
+
+from relay.config import Settings, warnings
+from relay.errors import ConfigError
+from relay.http.limits import obtain_budget
+from relay.http.sender import Sender
+from relay.http.tls_context import why_slow
+from relay.model.destination import Destination, PrivateKey
+from relay.operator.check.finding import Finding
+from relay.rules.signing import public_key
+from relay.text.counts import counted
+
+
+def check_configuration(settings: Settings) -> tuple[list[Finding], tuple[Destination, ...]]:
+    """Also returns the destinations; none if they cannot be resolved."""
+    destinations: tuple[Destination, ...] = ()
+    try:
+        destinations = settings.resolved_destinations()
+        settings.resolved_tokens()
+        settings.resolved_endpoints()
+        settings.resolved_portal()
+        Sender().read(destinations)
+        summary = f"{_served(settings, destinations)}; {_timeouts(settings, destinations)}"
+        found = [Finding("configuration", "ok", summary)]
+    except ConfigError as error:
+        found = faults_of(error)
+    found += [Finding("configuration", "warning", sentence) for sentence in warnings(settings)]
+    found += [*_connections(settings, destinations), *_tls(settings)]
+    found += [note for each in destinations for note in _notes(each)]
+    return found, destinations
+
+
+def faults_of(error: ConfigError) -> list[Finding]:
+    """Returns a fault for each line of the error."""
+    return [Finding("configuration", "fault", line) for line in str(error).splitlines()]
+
+
+def _connections(settings: Settings, destinations: Sequence[Destination]) -> list[Finding]:
+    """The budget of a replica that is started with the same limits as this command."""
+    setting, endpoints = settings.replica.connection_budget, settings.endpoints
+    budget = obtain_budget(setting, pool_size=settings.database.pool_size, endpoints=endpoints.is_present)
+    sentences = budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight)
+    too_low = [Finding("connections", "warning", sentence) for sentence in sentences]
+    return too_low or [Finding("connections", "ok", budget.sentence)]
+
+
+def _tls(settings: Settings) -> Iterator[Finding]:
+    if settings.endpoints.is_present and (why := why_slow()):
+        advice = "most events for endpoints need a new connection, so plan more CPU time or use the image"
+        yield Finding("tls", "ok", f"{why}; {advice} (docs/deploy/sizing.md)")
+
+
+def _notes(each: Destination) -> Iterator[Finding]:
+    """What an operator should know about a valid destination."""
+    for key in each.secrets:
+        if isinstance(key, PrivateKey):
+            text = f"the receiver of {each.name} verifies with {public_key(key)} and endpoint id {key.endpoint_id}"
+            yield Finding("signing key", "ok", text)
+    for name, own, total in (
+        ("max_in_flight", each.max_in_flight, each.max_in_flight_total),
+        ("rate_per_s", each.rate_per_s, each.rate_per_s_total),
+    ):
+        if own is not None and total is not None and total < own:
+            text = f"{each.name}: {name}_total, {total:g}, is lower than {name}, {own:g}, which has no effect"
+            yield Finding("limits", "ok", text)
+
+
+def _served(settings: Settings, destinations: tuple[Destination, ...]) -> str:
+    configured = counted(len(destinations), "destination")
+    if not settings.endpoints.is_present:
+        return configured
+    return f"{configured} and the endpoints of tenants" if destinations else "only the endpoints of tenants"
+
+
+def _timeouts(settings: Settings, destinations: tuple[Destination, ...]) -> str:
+    deadlines_s = [each.deadline_s for each in destinations]
+    if settings.endpoints.is_present:
+        deadlines_s.append(settings.endpoints.deadline_s)
+    longest_s = max(deadlines_s, default=settings.defaults.deadline_s)
+    replica = settings.replica
+    return (
+        f"longest deadline {longest_s:g} s < drain {replica.drain_s:g} s < grace {replica.termination_grace_s:g} s, "
+        f"lease {replica.lease_s:g} s"
+    )

@@ -1,0 +1,172 @@
+"""Checks whether a replica could use the database: its schema, the privileges, the clocks and LISTEN."""
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Literal
+
+from relay.config import Settings, database_file_faults
+from relay.database.connection import notifications
+from relay.database.connection.faults import PRIVILEGE_MISSING, STANDBY, UNAVAILABLE
+from relay.database.connection.pool import Database, server_name
+from relay.database.schema.diff import diff_schema
+from relay.database.schema.migrate import compare
+from relay.database.schema.problems import STANDBY_ADVICE, Problem, catalog_problems, sequence_problems
+from relay.database.schema.unchecked import unchecked_problems
+from relay.database.store import clock
+from relay.errors import DatabaseUnavailableError
+from relay.model.destination import Destination
+from relay.operator.check.deployment import check_deployment
+from relay.operator.check.finding import Finding
+
+_DIFFERENCE = "schema difference"
+_GRANT = "grant the role outbox_relay to this user"
+_RESTORE = "its role outbox_relay has lost these grants: run `relay migrate`, which restores them"
+_RESTORE_READER = "its role outbox_reader has lost a grant: have the owner of the schema run `relay migrate`"
+_READER = (
+    "this user has the role outbox_reader, which is for commands that change nothing, and cannot run a replica: to "
+    "check a deployment, run `relay check` with the database.dsn of its replicas"
+)
+
+
+async def check_database(
+    settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool
+) -> AsyncIterator[Finding]:
+    """Ends at a fault that makes the later checks impossible. If there is none, it also checks the deployment."""
+    try:
+        schema = await compare(settings.database.current_dsn())
+    except DatabaseUnavailableError as error:
+        yield Finding("database", "fault", "; ".join([_one_line(error), *database_file_faults(settings)]))
+        return
+    except STANDBY:
+        server = server_name(settings.database.current_dsn())
+        yield Finding("database", "fault", f"{server} is a standby, which is read-only: {STANDBY_ADVICE}")
+        return
+    except PRIVILEGE_MISSING as error:
+        yield Finding("database", "ok", "reachable")
+        async for finding in _denied(settings, _one_line(error)):
+            yield finding
+        return
+    yield Finding("database", "ok", "reachable")
+    for sentence in database_file_faults(settings):
+        yield Finding("database", "warning", sentence)
+    level: Literal["ok", "warning", "fault"] = "fault" if not schema.usable else "ok"
+    yield Finding("schema", "warning" if schema.usable and schema.verdict != "same" else level, schema.sentence)
+    if not schema.usable:
+        return
+    if compare_schema and schema.verdict != "same":
+        yield Finding(_DIFFERENCE, "warning", "not checked: the database does not have this version's schema")
+    compare_schema = compare_schema and schema.verdict == "same"
+    async for finding in _connected(settings, destinations, compare_schema=compare_schema):
+        yield finding
+    yield await _listen(settings)
+
+
+async def _connected(
+    settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool
+) -> AsyncIterator[Finding]:
+    dsn = settings.database.current_dsn()
+    async with Database(dsn, name="relay check", pool_size=2, prepared_statements=False) as database:
+        if compare_schema:
+            for finding in await _differences(database):
+                yield finding
+        async with database.transaction() as transaction:
+            found = await catalog_problems(transaction)
+        for each in found:
+            yield _problem(each)
+        if any(each.stops for each in found):
+            return
+        if missing := await missing_privileges(database):
+            for finding in await _unprivileged(database, settings, destinations, missing):
+                yield finding
+            return
+        yield Finding("privileges", "ok", "this user has every privilege that a replica needs")
+        yield _clocks(await clock.offset_s(database))
+        async with database.transaction() as transaction:
+            in_rows = await sequence_problems(transaction)
+        in_rows += await unchecked_problems(database)
+        for each in in_rows:
+            yield _problem(each)
+        if not found and not in_rows:
+            yield Finding("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
+        for finding in await check_deployment(database, settings, destinations):
+            yield finding
+
+
+async def _unprivileged(
+    database: Database, settings: Settings, destinations: tuple[Destination, ...], missing: Sequence[str]
+) -> list[Finding]:
+    """A reader is meant to lack these privileges, and gets the checks that only read."""
+    [[roles]] = await database.transact(("memberships", {}))
+    if roles.reader and not roles.relay:
+        return [Finding("privileges", "fault", _READER), *await check_deployment(database, settings, destinations)]
+    advice = _RESTORE if roles.relay else _GRANT
+    return [Finding("privileges", "fault", f"this user lacks {'; '.join(missing)}: {advice}")]
+
+
+async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:
+    """Checks what a user without any privilege can see. The role to grant may itself be missing."""
+    async with (
+        Database(
+            settings.database.current_dsn(), name="relay check", pool_size=1, prepared_statements=False
+        ) as database,
+        database.transaction() as transaction,
+    ):
+        for each in await catalog_problems(transaction):
+            yield _problem(each)
+        [roles] = await transaction.fetch("memberships", {})
+    advice = _RESTORE_READER if roles.reader and not roles.relay else _GRANT
+    yield Finding("privileges", "fault", f"{refusal}: {advice}")
+
+
+async def missing_privileges(database: Database) -> list[str]:
+    """Returns the privileges that a replica needs and the connected role lacks."""
+    [found] = await database.transact(("privileges", {}))
+    return [row.what for row in found]
+
+
+def _clocks(offset_s: float) -> Finding:
+    if abs(offset_s) <= clock.TOLERANCE_S:
+        return Finding("clock", "ok", f"within {clock.TOLERANCE_S:.0f} s of the database's clock")
+    ahead = "ahead of" if offset_s > 0 else "behind"
+    return Finding(
+        "clock",
+        "fault",
+        f"this machine's clock is {abs(offset_s):.0f} s {ahead} the database's, which decides when jobs are due and "
+        "dates signatures: find out which clock is wrong, and synchronise it with NTP",
+    )
+
+
+def _problem(found: Problem) -> Finding:
+    return Finding("tables", "fault" if found.fault else "warning", found.sentence)
+
+
+async def _differences(database: Database) -> list[Finding]:
+    differences = await diff_schema(database)
+    if not differences:
+        return [Finding(_DIFFERENCE, "ok", "none: schema outbox matches the migrations")]
+    # An object that is not the relay's, such as an added index, need not be wrong.
+    return [Finding(_DIFFERENCE, "fault" if d.wanted else "warning", d.sentence) for d in differences]
+
+
+async def _listen(settings: Settings) -> Finding:
+    database = settings.database
+    if not settings.replica.notify:
+        return Finding("listen", "ok", "disabled; replicas find new jobs by polling")
+    key = "listen_dsn" if database.listen_dsn else "dsn"
+    dsn = database.current_listen_dsn()
+    try:
+        heard = await notifications.arrive(dsn, database.current_dsn(), database.connect_timeout_s)
+    except UNAVAILABLE as error:
+        return Finding("listen", "fault", f"database.{key} at {server_name(dsn)} cannot be reached: {_one_line(error)}")
+    if heard:
+        return Finding("listen", "ok", "notifications arrive")
+    return Finding(
+        "listen",
+        "warning",
+        f"notifications do not arrive over database.{key}, probably because of a connection pooler, or because it is "
+        "another database: correct database.listen_dsn, or set replica.notify to false; until then, replicas find new "
+        "jobs by polling",
+    )
+
+
+def _one_line(error: Exception) -> str:
+    return " ".join(str(error).split())

@@ -1,0 +1,120 @@
+"""Checks the configuration against what is deployed: the registry, the running replicas, and the endpoints."""
+
+from collections.abc import Iterator, Sequence
+
+from relay.config import Settings
+from relay.database.connection.pool import Database
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
+from relay.errors import ConfigError
+from relay.model.destination import Destination
+from relay.operator.backfill_state import Backfill, all_backfills
+from relay.operator.check.finding import Finding
+from relay.operator.endpoints import checkup
+from relay.operator.registry import Destinations, RegisteredDestination
+from relay.rules.fingerprints import described
+
+
+async def check_deployment(
+    database: Database, settings: Settings, destinations: tuple[Destination, ...]
+) -> list[Finding]:
+    """Compares the configuration with the registry and the running replicas."""
+    registry = Destinations(database)
+    registered, names = await registry.registered(), settings.destination_names()
+    ignored = await registry.ignored_rules(destinations)
+    tenants = await checkup.of_deliveries(database) if settings.endpoints.is_present else []
+    return [
+        _registry(registered, destinations, names),
+        *_unserved(registered, await registry.served(), names, endpoints=settings.endpoints.is_present),
+        *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
+        *([Finding("replicas", "warning", ignored)] if ignored else []),
+        *await _disagreements(database),
+        *await _endpoints(database, settings),
+        *(Finding("tenants", level, sentence) for level, sentence in tenants),
+        *await _two_phase(database, settings),
+    ]
+
+
+async def _two_phase(database: Database, settings: Settings) -> list[Finding]:
+    [[(allowed,)]] = await database.transact(("two_phase", {}))
+    sentence = (
+        "the server allows prepared transactions, but an INSERT of a job sends a NOTIFY while a replica is idle, and "
+        "PREPARE TRANSACTION then fails: if producers use it, set replica.notify to false on all replicas"
+    )
+    return [Finding("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
+
+
+async def _endpoints(database: Database, settings: Settings) -> list[Finding]:
+    try:
+        policy = settings.resolved_endpoints()
+    except ConfigError:  # already reported as a fault of the configuration
+        return []
+    if policy is None:
+        verdicts = await checkup.without_section(database)
+    else:
+        verdicts = await checkup.with_section(database, policy, generation=settings.registry.generation)
+    return [Finding("endpoints", level, sentence) for level, sentence in verdicts]
+
+
+def _registry(
+    registered: Sequence[RegisteredDestination], destinations: Sequence[Destination], names: frozenset[str]
+) -> Finding:
+    known = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
+    wanted = {d.name: (set(d.topics), d.on_dead) for d in destinations}
+    outdated = {name for name in wanted.keys() & known.keys() if wanted[name] != known[name]}
+    differences = [
+        f"{what}: {', '.join(sorted(found))}; {advice}"
+        for what, found, advice in (
+            ("configured, not registered", wanted.keys() - known.keys(), "run `relay sync`"),
+            ("registered with other topics or on_dead", outdated, "run `relay sync`"),
+            ("registered, not configured", known.keys() - names, "configure it here, or `relay sync --retire NAME`"),
+        )
+        if found
+    ]
+    if not differences:
+        return Finding("registry", "ok", "matches the configuration")
+    return Finding("registry", "warning", "; ".join(differences))
+
+
+def _unserved(
+    registered: Sequence[RegisteredDestination], served: set[str] | None, configured: frozenset[str], *, endpoints: bool
+) -> Iterator[Finding]:
+    """The registered destinations that no live replica has; `served` is None if no replica is live.
+
+    The check also runs before a deployment starts its replicas. So it is no fault that none runs, or that the running
+    ones lack a destination of this configuration. The jobs of a paused destination are meant to wait.
+    """
+    active = [each for each in registered if not each.retired]
+    if served is None:
+        if active or endpoints:
+            yield Finding("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
+        return
+    for each in active:
+        if each.name in served:
+            continue
+        waiting = f"{each.name} is registered, but no running replica has it, so its jobs wait"
+        if each.name in configured:
+            yield Finding("served", "warning", f"{waiting} until a replica starts with this configuration")
+        else:
+            advice = f"deploy it again, or stop routing to it with `relay sync --retire {each.name}`"
+            yield Finding("served", "warning" if each.paused else "fault", f"{waiting}: {advice}")
+
+
+async def _disagreements(database: Database) -> list[Finding]:
+    """Warnings, since a fault would stop the deployment that ends the disagreement."""
+    [rows] = await database.transact(FINGERPRINTS)
+    return [Finding("replicas", "warning", f"{name}: {described(each)}") for name, each in disagreements(rows).items()]
+
+
+def _unfinished(backfill: Backfill) -> Finding:
+    name, command = backfill.destination, f"relay backfill {backfill.destination}"
+    if backfill.aborted:
+        sentence = (
+            f"the backfill of {name} was aborted, but its jobs are not removed yet; run `{command} --abort` again"
+        )
+    else:
+        sentence = (
+            f"{name} does not have all jobs of {backfill.source} yet, and retention deletes no finished jobs until "
+            f"then; if the command was interrupted, run `{command} --from {backfill.source}` again, or undo it "
+            f"with `{command} --abort`"
+        )
+    return Finding("backfill", "warning", sentence)
