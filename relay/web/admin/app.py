@@ -15,7 +15,8 @@ from relay.web.admin import api, changes, destinations, login, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
 from relay.web.admin.endpoints import api as endpoints_api
 from relay.web.admin.endpoints import pages as endpoint_pages
-from relay.web.admin.guard import Guard, SafeHeaders
+from relay.web.admin.guard import Guard
+from relay.web.admin.headers import SafeHeaders
 from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating

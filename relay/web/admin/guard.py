@@ -1,16 +1,14 @@
-"""Authentication, authorisation and CSRF checks, error responses, and security headers."""
+"""Authentication, authorisation and CSRF checks, and the responses to errors."""
 
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from urllib.parse import SplitResult, parse_qs, unquote, urlencode, urlsplit
 
-from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.unstorable import Given, traced_to
@@ -30,20 +28,6 @@ _FORBIDDEN = {
     "endpoints": "the token for endpoints opens only /v1/tenants and /v1/topics",
 }
 
-_HEADERS = {
-    "Content-Security-Policy": (
-        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
-        "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
-    ),
-    "X-Content-Type-Options": "nosniff",
-    "X-Frame-Options": "DENY",
-    "Cross-Origin-Opener-Policy": "same-origin",
-    "Cross-Origin-Resource-Policy": "same-origin",
-    # With `no-referrer` a browser sends forms with `Origin: null`.
-    "Referrer-Policy": "same-origin",
-    "Cache-Control": "no-store",
-}
-
 # A browser that follows a link from another site, such as a chat, omits the SameSite=Strict cookie. A reload sends it.
 _RELOAD = '<!doctype html><html lang="en"><meta http-equiv="refresh" content="0"><title>Relay</title><p>One moment…'
 
@@ -51,25 +35,6 @@ Endpoint = Callable[[Request], Awaitable[Response]]
 PageHandler = Callable[[Request, Session], Awaitable[Response]]
 ApiHandler = Callable[[Request, Role], Awaitable[Response]]
 Explain = Callable[[Request, int, str], Response]
-
-
-class SafeHeaders:
-    """Adds the security headers to every response."""
-
-    def __init__(self, app: ASGIApp) -> None:
-        self._app = app
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Implements the ASGI interface."""
-
-        async def sent(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                for name, value in _HEADERS.items():
-                    headers.setdefault(name, value)
-            await send(message)
-
-        await self._app(scope, receive, sent)
 
 
 class Guard:
