@@ -7,6 +7,7 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
+from relay.cli.job_output import dead_letter_text, dead_letters_text
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -60,7 +61,7 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
         for job in found:
             click.echo(output.as_json(job, time_range))
     else:
-        click.echo(output.dead_letters_text(found, limit=filters["limit"]))
+        click.echo(dead_letters_text(found, limit=filters["limit"]))
 
 
 @dead.command()
@@ -77,7 +78,7 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await DeadLetters(database, actor=actor()).show(job_id, budgets=budgets)
-    click.echo(output.as_json(shown) if as_json else output.dead_letter_text(shown))
+    click.echo(output.as_json(shown) if as_json else dead_letter_text(shown))
 
 
 @dead.command()

@@ -35,7 +35,7 @@ async def ping(
     \b
     Example: relay ping billing
     """
-    from relay.operator import ping as sending  # noqa: PLC0415 - see relay.cli.main.run
+    from relay.operator import ping as sending  # noqa: PLC0415 - see relay.cli.serve.run
 
     settings = load_settings(context)
     if dry_run:

@@ -7,6 +7,7 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
+from relay.cli.job_output import job_text, jobs_text
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -62,7 +63,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await Jobs(database, actor=actor()).show(id_or_key, by_key=by_key, budgets=budgets, content=content)
-    click.echo("\n\n".join(map(output.job_text, shown)) if not as_json else "\n".join(map(output.as_json, shown)))
+    click.echo("\n\n".join(map(job_text, shown)) if not as_json else "\n".join(map(output.as_json, shown)))
 
 
 @job.command(name="list")
@@ -111,7 +112,7 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
         for each in page.jobs:
             click.echo(output.as_json(each, time_range))
     else:
-        click.echo(output.jobs_text(page.jobs))
+        click.echo(jobs_text(page.jobs))
     dead_of_endpoints = any(each.status == "dead" and is_endpoint(each.destination or "") for each in page.jobs)
     if dead_of_endpoints and selection.tenant is None and selection.one_destination is None:
         remark(

@@ -20,9 +20,10 @@ from typing import NoReturn
 import click
 
 from relay import __version__
-from relay.cli import output
 from relay.cli.backfill import backfill
 from relay.cli.dead import dead
+from relay.cli.demo import demo
+from relay.cli.deploy import check, migrate, sync
 from relay.cli.destination import pause, ping, resume
 from relay.cli.disarm import disarm_copy
 from relay.cli.endpoint import endpoint
@@ -31,27 +32,12 @@ from relay.cli.ids import advance_ids
 from relay.cli.job import job
 from relay.cli.listen import listen
 from relay.cli.observe import operations, status, tail
-from relay.cli.options import json_option
 from relay.cli.replay import replay
 from relay.cli.route import route
-from relay.cli.runner import (
-    actor,
-    async_command,
-    async_service,
-    fail,
-    load_settings,
-    open_database,
-    remark,
-    unblock_signals,
-)
+from relay.cli.runner import fail
+from relay.cli.serve import portal, run
 from relay.config import colour_unwanted
-from relay.database.schema import migrate as migrations
-from relay.database.schema import upgrade
-from relay.errors import ConfigError, RelayError, StoppedError
-from relay.operator import check as checks
-from relay.operator.registry import Destinations
-from relay.telemetry import configure_logging
-from relay.text.escaping import escaped
+from relay.errors import RelayError, StoppedError
 
 _CONFIG = "Configuration file; also after the command.  [default: $RELAY_CONFIG, ./relay.yaml]"
 
@@ -91,159 +77,13 @@ def main(context: click.Context, config: Path | None) -> None:
         context.color = False
 
 
-@main.command()
-@async_service
-async def run(context: click.Context) -> None:
-    """Run a replica until SIGTERM.
-
-    On the first SIGTERM or SIGINT it finishes the requests in flight and releases its other jobs; on the second it
-    aborts the requests.
-
-    \b
-    Example: relay --config /etc/relay/relay.yaml run
-    """
-    # Importing HTTP takes longer than most commands, and too long for shell completion.
-    from relay.runtime.run import run as run_replica  # noqa: PLC0415
-
-    settings = load_settings(context)
-    configure_logging(settings.log.level, settings.log.format)
-    await run_replica(settings, fail=fail)
-
-
-@main.command()
-@click.option("--host", metavar="ADDRESS", help="Address to listen on.  [default: portal.host]")
-@click.option("--port", type=click.IntRange(1, 65_535), help="Port to listen on.  [default: portal.port]")
-@async_service
-async def portal(context: click.Context, *, host: str | None, port: int | None) -> None:
-    """Serve the customers' portal, and nothing else, until SIGTERM.
-
-    In a process of its own, a flood of requests cannot slow deliveries. It needs the sections endpoints and portal.
-
-    \b
-    Example: relay portal --host 0.0.0.0 --port 8081
-    """
-    from relay.runtime.portal import run as run_portal  # noqa: PLC0415 - as in `run`
-
-    settings = load_settings(context)
-    configure_logging(settings.log.level, settings.log.format)
-    await run_portal(settings, host=host, port=port)
-
-
-@main.command()
-@click.option("--check", "only_check", is_flag=True, help="Change nothing; exit with 1 if the schema differs.")
-@click.option("--sql", is_flag=True, help="Print the migrations for another tool to apply; needs no database.")
-@click.option("--after", default=0, metavar="N", help="With --sql: only migrations numbered above N.")
-@async_command
-async def migrate(context: click.Context, *, only_check: bool, sql: bool, after: int) -> int:
-    """Migrate the database to this version's schema. Several processes may run it at the same time.
-
-    The database user must own schema outbox, or be allowed to create it and the roles outbox_producer, outbox_relay
-    and outbox_reader. If the configuration has the section endpoints, it also builds two indexes and creates the role
-    outbox_endpoints. The script of --sql has neither, and --check exits with 1 until the indexes exist.
-
-    \b
-    Example: relay migrate --check || relay migrate
-    """
-    if sql:
-        click.echo(upgrade.script(after), nl=False)
-        return 0
-    settings = load_settings(context)
-    dsn = settings.database.current_dsn()
-    if only_check:
-        comparison = await migrations.compare(dsn, endpoints=settings.endpoints.is_present)
-        click.echo(comparison.sentence)
-        return 0 if comparison.verdict == "same" else 1
-    await migrations.migrate(
-        dsn,
-        endpoints=settings.endpoints.is_present,
-        tell=lambda text: click.echo("\n".join(map(escaped, text.split("\n")))),
-    )
-    return 0
-
-
-@main.command()
-@click.option("--retire", multiple=True, metavar="NAME", help="Stop routing to a destination that was removed.")
-@json_option
-@async_command
-async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool) -> int:
-    """Register the configured destinations, so that new jobs are routed to them.
-
-    Run it at each deploy: replicas do not register their destinations. It changes nothing if the registry has a higher
-    registry.generation than this configuration, or if a destination has max_age_s, latest_only or a filter while a
-    replica of an earlier release runs. With the section endpoints, it also writes their catalogue of topics.
-
-    \b
-    Example: relay sync --retire old-search
-    """
-    settings = load_settings(context)
-    destinations, policy = settings.resolved_destinations(), settings.resolved_endpoints()
-    if not destinations and not retire and policy is None:
-        raise ConfigError(
-            "destinations: none is configured; the configuration file is --config, RELAY_CONFIG or ./relay.yaml"
-        )
-    async with open_database(settings) as database:
-        registry = Destinations(database, actor=actor())
-        synced = await registry.sync(
-            destinations, generation=settings.registry.generation, retire=retire, endpoints=policy
-        )
-        served = await registry.served()
-    click.echo(output.as_json(synced) if as_json else output.sync_text(synced))
-    for name in synced.registered:
-        if served is not None and name not in served:
-            remark(
-                f"no running replica has {name} yet, so its jobs wait; if this deployment fails, "
-                f"`relay sync --retire {name}` with the previous configuration stops routing to it"
-            )
-    for name in synced.locked:
-        reason = "another session holds its row lock in outbox.destination; try again"
-        remark(f"{name} was not changed: {reason}")
-    return 5 if synced.locked else 0
-
-
-@main.command()
-@click.option("--schema", is_flag=True, help="Also compare schema outbox with what the migrations create.")
-@json_option
-@async_command
-async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
-    """Find what would keep a replica from working, and say how to fix it.
-
-    Checks the configuration, the database, its schema and privileges, clocks and LISTEN, and that the running replicas
-    have every registered destination. Exits with 1 if there is a fault, with 0 if there are only warnings.
-
-    \b
-    Example: relay check --json | jq -r 'select(.level != "ok") | .sentence'
-    """
-    faults = 0
-    async for finding in checks.check(context.obj, compare_schema=schema):
-        faults += finding.level == "fault"
-        click.echo(output.as_json(finding) if as_json else output.finding_text(finding))
-    return 1 if faults else 0
-
-
-@main.command()
-@click.option("--seconds", default=30, show_default=True, type=click.IntRange(5, 600), help="Duration in seconds.")
-@click.option("--json", "as_json", is_flag=True, help="Print the summary as JSON on the last line.")
-@click.option("--tenants", is_flag=True, help="Show customers with their own endpoints, one of which has an outage.")
-def demo(seconds: int, as_json: bool, tenants: bool) -> None:
-    """Run a demo: a shop, a receiver and two replicas, one of which is killed half-way.
-
-    It starts a private PostgreSQL and removes it at the end.
-
-    \b
-    Example: relay demo --seconds 15
-    """
-    try:
-        unblock_signals()
-        from relay.demo.main import run as run_demo  # noqa: PLC0415 - its packages come with the demo extra
-
-        sys.exit(run_demo(seconds, as_json, tenants=tenants))
-    except ImportError as error:
-        fail(RelayError(f"the demo needs more packages: run pip install '.[demo]' in a clone of the relay ({error})"))
-    except RelayError as error:
-        fail(error)
-
-
 _COMMANDS = (
+    run,
+    portal,
+    migrate,
+    sync,
+    check,
+    demo,
     listen,
     status,
     job,

@@ -5,6 +5,7 @@ import asyncio
 import click
 
 from relay.cli import output
+from relay.cli.job_output import attempt_text
 from relay.cli.options import (
     JOB_ID,
     complete_destination,
@@ -74,7 +75,7 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
             await Destinations(database).refuse_unknown_filter(destination, settings.destinations)
         with stop_on_signal(stop):
             async for each in follow(database, stop, destination=destination, entity_key=entity_key):
-                click.echo(output.as_json(each) if as_json else output.attempt_text(each))
+                click.echo(output.as_json(each) if as_json else attempt_text(each))
 
 
 @click.command()

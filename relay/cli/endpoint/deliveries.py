@@ -30,7 +30,7 @@ async def send_test(
     \b
     Example: relay endpoint test ep.3f9c0a51d2e47b8816aa --topic order.paid
     """
-    from relay.operator.endpoints import trial  # noqa: PLC0415 - see relay.cli.main.run
+    from relay.operator.endpoints import trial  # noqa: PLC0415 - see relay.cli.serve.run
 
     async with of_endpoint(context, name, by, why) as scope:
         tried = await trial.send_test(scope, name, topic)

@@ -16,7 +16,7 @@ from relay.text.escaping import escaped
 from relay.text.times import instant
 
 if TYPE_CHECKING:
-    from relay.operator.endpoints.trial import Trial  # imports HTTP; see relay.cli.main.run
+    from relay.operator.endpoints.trial import Trial  # imports HTTP; see relay.cli.serve.run
 
 
 def endpoint_text(endpoint: Endpoint) -> str:

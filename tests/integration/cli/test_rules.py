@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from relay.cli.output import attempt_text
+from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
 from relay.operator.tail import newest
 from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, configure, fail, rows, status_of

@@ -1,0 +1,31 @@
+"""`relay demo`."""
+
+import sys
+
+import click
+
+from relay.cli.runner import fail, unblock_signals
+from relay.errors import RelayError
+
+
+@click.command()
+@click.option("--seconds", default=30, show_default=True, type=click.IntRange(5, 600), help="Duration in seconds.")
+@click.option("--json", "as_json", is_flag=True, help="Print the summary as JSON on the last line.")
+@click.option("--tenants", is_flag=True, help="Show customers with their own endpoints, one of which has an outage.")
+def demo(*, seconds: int, as_json: bool, tenants: bool) -> None:
+    """Run a demo: a shop, a receiver and two replicas, one of which is killed half-way.
+
+    It starts a private PostgreSQL and removes it at the end.
+
+    \b
+    Example: relay demo --seconds 15
+    """
+    try:
+        unblock_signals()
+        from relay.demo.main import run as run_demo  # noqa: PLC0415 - its packages come with the demo extra
+
+        sys.exit(run_demo(seconds, as_json, tenants=tenants))
+    except ImportError as error:
+        fail(RelayError(f"the demo needs more packages: run pip install '.[demo]' in a clone of the relay ({error})"))
+    except RelayError as error:
+        fail(error)

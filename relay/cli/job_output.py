@@ -1,0 +1,165 @@
+"""Formats jobs, dead letters and attempts for people."""
+
+from collections.abc import Sequence
+
+import click
+
+from relay.cli.output import capped, table
+from relay.model.endpoint import EndpointLabel, is_endpoint
+from relay.model.job_state import FailedAttempt, JobState
+from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
+from relay.operator.jobs import JobDetails
+from relay.operator.listing import ListedJob
+from relay.operator.tail import EndedAttempt
+from relay.operator.timeline import Moment
+from relay.rules.discard import described
+from relay.rules.operations.summary import JobSummary
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import instant
+
+# A tenant writes the description of its endpoint, and a long one would push every other column aside.
+_LONGEST_DESCRIPTION = 40
+
+
+def job_text(shown: JobDetails) -> str:
+    """The reason why a job is not delivered, its row, its lane's holder, and what happened to it."""
+    job = shown.job
+    name = f"job {job.id} for {job.destination}" if job.destination else f"job {job.id}"
+    lines = [click.style(escaped(f"{name}: {shown.why}"), bold=True), ""]
+    lines += table([(f"  {name}", escaped(str(value))) for name, value in _facts(job) if value is not None])
+    head = ("  AT", "TOOK", "REPLICA", "TRACE", "EVENT")
+    lines += ["", *table([head, *(_moment_row(each) for each in shown.timeline)]), *_responses(job.failures)]
+    if shown.content is not None:
+        lines += ["", *(f"  {name}: {escaped(value)}" for name, value in shown.content.headers.items())]
+        lines.append(f"  {escaped(shown.content.text) if shown.content.text is not None else shown.content.base64}")
+    return "\n".join(lines)
+
+
+def _facts(job: JobState) -> list[tuple[str, object]]:
+    holder = job.holder
+    held_by = "this job" if holder and holder.id == job.id else f"job {holder.id}, {holder.status}" if holder else None
+    return [
+        ("status", job.status),
+        ("tenant", job.tenant),
+        ("topic", job.topic),
+        ("entity", job.entity_key),
+        ("lane held by", held_by),
+        ("idempotency key", job.idempotency_key),
+        ("attempts", job.attempts),
+        ("claims", job.claims if job.claims != job.attempts else None),
+        ("priority", job.priority),
+        ("due", instant(job.run_at) if job.status in {"pending", "blocked"} else None),
+        ("expires", instant(job.expires_at) if job.expires_at else None),
+        ("replica", job.locked_by),
+        ("redriven", "yes" if job.redrive else None),
+        ("rules", "none apply, since it was replayed or redriven" if job.revived and job.expires_at else None),
+        ("body", f"{counted(job.body_bytes, 'byte')} of {job.content_type}"),
+        ("traceparent", job.traceparent),
+    ]
+
+
+def _moment_row(each: Moment) -> tuple[str, ...]:
+    return (
+        f"  {instant(each.at) if each.at else 'now'}",
+        "-" if each.duration_s is None else f"{each.duration_s:.3f}s",
+        escaped(each.replica or "-"),
+        each.trace_id or "-",
+        escaped(each.event),
+    )
+
+
+def _responses(failures: Sequence[FailedAttempt]) -> list[str]:
+    """The start of each distinct response, with the numbers of the attempts that got it."""
+    attempts: dict[str, list[str]] = {}
+    for each in failures:
+        if text := escaped(each.response or "") or each.response_base64:
+            attempts.setdefault(text, []).append(str(each.attempt))
+    return [
+        line
+        for text, numbers in attempts.items()
+        for line in ("", f"  response to attempt {', '.join(numbers)}:", f"  {text}")
+    ]
+
+
+def jobs_text(jobs: Sequence[ListedJob]) -> str:
+    """The table of `relay job list`."""
+    head = ("ID", "STATUS", "DESTINATION", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "ERROR")
+    rows = [
+        (
+            str(each.id),
+            f"discarded: {described(each.discard_reason, each.superseded_by)}" if each.discard_reason else each.status,
+            each.destination or "-",
+            each.topic,
+            escaped(each.entity_key or "-"),
+            str(each.attempts),
+            instant(each.created_at),
+            escaped(each.error or "-"),
+        )
+        for each in jobs
+    ]
+    return "\n".join(_jobs_table(head, rows, jobs)) if jobs else "no job matches"
+
+
+def _jobs_table(
+    head: tuple[str, ...], rows: Sequence[tuple[str, ...]], jobs: Sequence[ListedJob | JobSummary]
+) -> list[str]:
+    """Returns a table with TENANT and ENDPOINT after DESTINATION, each only if one of the jobs has it."""
+    added = {
+        "TENANT": [job.tenant for job in jobs],
+        "ENDPOINT": [_endpoint_text(job.destination, job.endpoint) for job in jobs],
+    }
+    columns = [[name, *(escaped(cell or "-") for cell in cells)] for name, cells in added.items() if any(cells)]
+    at = head.index("DESTINATION") + 1
+    return table([(*row[:at], *cells, *row[at:]) for row, *cells in zip([head, *rows], *columns, strict=True)])
+
+
+def _endpoint_text(destination: str | None, endpoint: EndpointLabel | None) -> str | None:
+    if endpoint is None:
+        return "(deleted)" if is_endpoint(destination or "") else None
+    if len(endpoint.description) > _LONGEST_DESCRIPTION:
+        return f"{endpoint.description[: _LONGEST_DESCRIPTION - 3]}..."
+    return endpoint.description or endpoint.host
+
+
+def dead_letters_text(jobs: Sequence[JobSummary], *, limit: int) -> str:
+    """The table of `relay dead list`."""
+    head = ("ID", "DESTINATION", "TOPIC", "ENTITY", "DEAD SINCE", "ATTEMPTS", "BEHIND", "ERROR")
+    lines = _jobs_table(head, [_dead_letter_row(each) for each in jobs], jobs) if jobs else []
+    more = f"; there may be more: try --limit {10 * limit}" if len(jobs) == limit else ""
+    return "\n".join([*lines, f"{counted(len(jobs), 'dead letter')}{more}"])
+
+
+def _dead_letter_row(job: JobSummary) -> tuple[str, ...]:
+    behind = "-" if job.behind is None else capped(job.behind, BEHIND_CAP)
+    return (
+        str(job.id),
+        job.destination or "-",
+        job.topic,
+        escaped(job.entity_key or "-"),
+        instant(job.finished_at),
+        str(job.attempts),
+        behind,
+        escaped(job.error or "-"),
+    )
+
+
+def dead_letter_text(dead_letter: DeadLetterDetails) -> str:
+    """The text of `relay job show`, and how many jobs wait behind the dead letter."""
+    if dead_letter.behind is None:
+        return job_text(dead_letter)
+    return f"{job_text(dead_letter)}\n\n  jobs waiting behind it: {capped(dead_letter.behind, BEHIND_CAP)}"
+
+
+def attempt_text(each: EndedAttempt) -> str:
+    """A line of `relay tail`."""
+    entity = f" {escaped(each.entity_key)}" if each.entity_key else ""
+    known_as = ", ".join(filter(None, (each.tenant, _endpoint_text(each.destination, each.endpoint))))
+    destination = f"{each.destination} ({escaped(known_as)})" if known_as else each.destination
+    line = f"{instant(each.at)} {destination} job {each.job_id} {each.topic}{entity}"
+    if each.discard_reason is not None:
+        return f"{line}: {click.style(each.error, fg='yellow')}"
+    line += f", attempt {each.attempt}"
+    if each.error is None:
+        return f"{line}: {click.style('delivered', fg='green')}"
+    return f"{line}: {click.style(escaped(each.error), fg='red')}"
