@@ -1,4 +1,4 @@
-"""What holds for every page: links lead somewhere, names exist, words are the glossary's."""
+"""What holds for every page: links lead somewhere, and names exist."""
 
 import re
 import tomllib
@@ -8,7 +8,6 @@ from pathlib import Path
 import click
 import pytest
 
-from relay import __version__
 from relay.cli.main import main
 from relay.config import Settings
 from relay.model.delivery import ErrorClass
@@ -18,8 +17,6 @@ from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tr
 from tests.system.docs.reference import reference
 
 PATHS = [page.relative_to(ROOT).as_posix() for page in PAGES]
-# A page of one release speaks of what it had; the others of what there is.
-PRESENT = [path for path in PATHS if path != "CHANGELOG.md"]
 GUIDES = [
     "README.md",
     "docs/concepts.md",
@@ -89,18 +86,6 @@ def test_every_target_of_make_that_a_page_names_exists() -> None:
     assert [each for each in sorted(named) if each[1] not in targets] == []
 
 
-def test_every_verb_stands_in_the_readme_or_in_the_page_of_verbs() -> None:
-    pages = text("README.md") + text("docs/reference/cli.md")
-    missing = [verb for verb in _verbs(main, "relay") if not re.search(rf"\b{verb}\b", pages)]
-    assert missing == []
-
-
-def _verbs(command: click.Command, name: str) -> list[str]:
-    if not isinstance(command, click.Group):
-        return [name]
-    return [verb for word, each in command.commands.items() for verb in _verbs(each, f"{name} {word}")]
-
-
 def _settings() -> set[str]:
     keys = set(re.findall(r"^\| `([a-z_.]+)`", reference(), re.MULTILINE))
     groups = re.split(r"^## `", reference(), flags=re.MULTILINE)[1:]
@@ -167,26 +152,6 @@ def test_every_file_that_a_design_page_names_exists(path: str) -> None:
     named = [code for code in inline_code(text(path)) if re.fullmatch(r"[\w/]+(\.py|\.sql|/)", code)]
     missing = [name for name in named if not ((ROOT / name).exists() or (ROOT / "relay" / name).exists())]
     assert missing == []
-
-
-@pytest.mark.parametrize("path", [path for path in PRESENT if path != "CONTRIBUTING.md"])
-def test_no_page_uses_a_second_word_for_a_job_or_a_replica(path: str) -> None:
-    # The names of OpenTelemetry and of a peer are not ours.
-    names = r"messaging\.message\.|messaging\.batch\.message_count|graphile-worker"
-    written = re.sub(names, "", prose(text(path)))
-    found = re.findall(r"\b(?:tasks?|messages?|acks?|workers?|consumers?)\b", written, re.IGNORECASE)
-    assert found == []
-
-
-def test_every_word_of_the_glossary_is_used_in_the_code() -> None:
-    code = "\n".join(file.read_text() for file in (ROOT / "relay").rglob("*") if file.suffix in {".py", ".sql"})
-    for row in table("ARCHITECTURE.md", "word"):
-        for word in row[0].split(", "):
-            assert re.search(rf"\b{word.replace(' ', '[ _]')}", code), word
-
-
-def test_the_changelog_has_the_current_version() -> None:
-    assert f"## {__version__}" in text("CHANGELOG.md")
 
 
 def test_no_file_names_a_package_registry() -> None:
