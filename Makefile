@@ -13,6 +13,11 @@ UV := $(BIN)/uv
 READY := .venv/.ready
 DEMO := .venv/.demo
 SITE := .venv/.site
+SHORT := $(if $(QUICK),-m 'not long')
+# What `make test` runs: the unit tests, and the way of a job from its INSERT to its receiver. `make test-rest` runs
+# everything else in the tiers integration and system, so every test is in exactly one of them.
+CORE := tests/unit tests/integration/schema tests/integration/database tests/integration/pipeline \
+	tests/integration/maintenance tests/system/runtime tests/system/order
 
 # The tests start the relay hundreds of times, and each start would compile it again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -69,8 +74,12 @@ stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until C
 psql: $(DEMO) ## open psql in the database of `make stand`
 	@$(BIN)/python -m relay.local.stand psql
 
-test: $(READY) ## run the tiers unit, integration and system; ARGS='-m unit' or a path for a part
-	@$(BIN)/pytest -n $(WORKERS) $(ARGS)
+# pytest reads testpaths only if ARGS has no path.
+test: $(READY) ## run the unit tests and those of the core; ARGS=tests/integration/cli runs any path instead
+	@$(BIN)/pytest -n $(WORKERS) -o testpaths='$(CORE)' $(ARGS)
+
+test-rest: $(READY) ## run the other integration and system tests: commands, web, endpoints, telemetry, pages, packages
+	@$(BIN)/pytest -n $(WORKERS) -o testpaths='tests/integration tests/system' $(CORE:%=--ignore=%) $(ARGS)
 
 lint: $(READY) ## check style, types, imports, migrations, and that generated files are current
 	@$(BIN)/ruff check .
@@ -90,17 +99,8 @@ site: $(SITE) ## build site/ from the pages; fails on a broken link
 bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK=1 JOBS= JSON=1
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
-nightly: ## run the long forms of what .ci/run keeps short; takes some hours
-	$(MAKE) matrix versions package-test sample pages portal-pages failover tracing transport hanging rate
-	$(MAKE) pooled POOLERS=pgpool ARGS='tests/system/runtime/test_delivery.py tests/integration/database/test_settle.py'
-	$(MAKE) cluster model
-	$(MAKE) chaos SECONDS=1800
-	$(MAKE) histories COUNT=2000
-	$(MAKE) histories COUNT=2000 RELAY_TEST_POSTGRES=14
-	$(MAKE) soak MINUTES=30
-	$(MAKE) fuzz CASES=200000
-	$(MAKE) lanes latest retain fleet crowd tenants https replay faults resources bench troubles backlog held
-	bash -o pipefail -c '$(MAKE) -s bench QUICK=1 JSON=1 | $(BIN)/python -m tests.bench.gate'
+nightly: ## run the long forms of what .ci/run keeps short, as root; takes hours; ONLY=chaos for one part
+	@bash .ci/nightly $(ONLY)
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
 
@@ -116,14 +116,14 @@ help-all: ## list the rare targets too: releases, faults, measurements
 
 ### Checks of what is shipped (tests/release)
 
-package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the oldest and newest
-	@$(BIN)/pytest tests/release/package
+package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the newest
+	@$(BIN)/pytest $(SHORT) tests/release/package
 
 image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/run)
 	@$(BIN)/pytest tests/release/image
 
-chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37
-	@$(BIN)/pytest -q tests/release/chart
+chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37; QUICK=1: only the oldest and newest
+	@$(BIN)/pytest -q $(SHORT) tests/release/chart
 
 # Only a KUBECONFIG on make's command line counts: one in the environment may be a cluster that somebody works with.
 cluster: NAMED = $(if $(filter command line,$(origin KUBECONFIG)),--kubeconfig '$(KUBECONFIG)')
@@ -140,8 +140,8 @@ producers: $(READY) ## run the code of docs/produce in every language (Debian: s
 receivers: $(READY) ## run the code of docs/receive in every language (Debian: see .ci/run)
 	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
 
-browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-get install chromium nginx-light npm)
-	@$(BIN)/pytest tests/release/browser/test_stories.py tests/release/browser/test_proxied.py \
+browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-get install chromium nginx-light npm); QUICK=1: fewer windows
+	@$(BIN)/pytest $(SHORT) tests/release/browser/test_stories.py tests/release/browser/test_proxied.py \
 		tests/release/browser/test_endpoint_pages.py tests/release/browser/test_missing_order.py \
 		tests/release/browser/portal
 
@@ -157,8 +157,8 @@ chaos: SECONDS = 60
 chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; SEED= JSON=1
 	@$(BIN)/python -m tests.stress.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
-histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1
-	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1 BROKEN=1: expect a planted fault
+	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(BROKEN),--broken) $(if $(JSON),--json)
 
 model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc); QUICK=1
 	@sh tests/stress/spin/check.sh $(if $(QUICK),--quick)
@@ -175,8 +175,8 @@ resources: $(READY) ## run a replica short of descriptors and memory, with wrong
 failover: $(READY) ## lose the primary, switch over and change passwords under load (Debian: patroni etcd-server postgresql-15)
 	@$(BIN)/pytest tests/stress/failover/test_takeover.py tests/stress/failover/test_managed.py
 
-rollout: $(READY) ## replace one version with another, and scale from 1 replica to 8 and back, under load
-	@$(BIN)/pytest -s tests/stress/rollout/test_rollout.py
+rollout: $(READY) ## replace one version with another, and scale from 1 replica to 8 and back, under load; QUICK=1
+	@$(BIN)/pytest -s $(SHORT) tests/stress/rollout/test_rollout.py
 
 fleet: $(READY) ## check the limits for the whole fleet while 1 replica becomes 8 and 1 again under load; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.fleet $(if $(QUICK),--quick) $(if $(JSON),--json)

@@ -38,7 +38,7 @@ jobs:
         with: {persist-credentials: false}
       # The checkout belongs to the runner's user, so git refuses it to the container's root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: bash .ci/run packages install test
+      - run: bash .ci/run packages install test test-rest
 
   demo:
     name: Demo on ${{ matrix.system }}

@@ -6,10 +6,20 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
 from playwright.async_api import Page
 
 _CACHE = Path(__file__).parents[3] / ".cache" / "npm-axe"
 _SCRIPT = _CACHE / "node_modules" / "axe-core" / "axe.min.js"
+
+#: The windows of a sweep through the dashboard's pages. The short form has the one in which a page overflows first.
+in_each_window = pytest.mark.parametrize(
+    ("phone", "dark"),
+    [
+        pytest.param(False, False, id="desk and light", marks=pytest.mark.long),
+        pytest.param(True, True, id="phone and dark"),
+    ],
+)
 
 
 def axe() -> str:

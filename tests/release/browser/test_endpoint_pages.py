@@ -11,7 +11,7 @@ from tests.integration.tenants.conftest import BLOCKING, acme, added, database, 
 from tests.integration.tenants.outage import outage
 from tests.integration.tenants.policy import POLICY
 from tests.integration.web.site import TOKENS, Site, site
-from tests.release.browser.axe import violations
+from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open, log_in
 from tests.support.ports import free_port
 
@@ -73,7 +73,7 @@ async def test_an_admin_goes_from_the_overview_to_the_portal_of_a_failing_custom
         await expect(portal.get_by_role("link", name="Add")).to_have_count(0)
 
 
-@pytest.mark.parametrize(("phone", "dark"), [(False, False), (True, True)], ids=["desk and light", "phone and dark"])
+@in_each_window
 async def test_every_page_is_accessible_and_fits_its_window(
     window: Open, rules: str, name: str, *, phone: bool, dark: bool
 ) -> None:

@@ -10,7 +10,7 @@ from playwright.async_api import Page, expect
 
 from tests.conftest import Connection
 from tests.integration.web.seed import MARKUP, TRACE_ID, Seeded, one
-from tests.release.browser.axe import violations
+from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open
 
 PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/destinations/shipping",
@@ -256,7 +256,8 @@ async def test_attempts_appear_as_they_end(window: Open, seeded: Seeded, connect
         await expect(page.locator("#attempts tr")).to_have_count(2)
 
 
-@pytest.mark.parametrize(("phone", "dark"), [(False, False), (True, True)], ids=["desk and light", "phone and dark"])
+@pytest.mark.timeout(300)
+@in_each_window
 async def test_every_page_is_accessible_and_fits_its_window(
     window: Open, rules: str, *, phone: bool, dark: bool
 ) -> None:
@@ -288,7 +289,9 @@ DIGITS = """
 """
 
 
-@pytest.mark.parametrize("width", [390, 600, 768, 1024, 1152, 1153, 1280, 1920])
+@pytest.mark.parametrize(
+    "width", [390, 1153, *(pytest.param(each, marks=pytest.mark.long) for each in (600, 768, 1024, 1152, 1280, 1920))]
+)
 async def test_no_number_wraps(window: Open, connection: Connection, width: int) -> None:
     await connection.execute("SELECT setval(pg_get_serial_sequence('outbox.job', 'id'), %s)", (LARGE,))
     for destination in ("billing", "search"):

@@ -7,6 +7,7 @@ from tests.release.chart.matrix import MATRIX
 from tests.release.chart.valid import VERSIONS, faults
 
 pytestmark = pytest.mark.parametrize("row", MATRIX)
+OLDEST, *BETWEEN, NEWEST = VERSIONS
 
 
 def test_lint_finds_nothing(engine: Engine, row: str) -> None:
@@ -22,7 +23,7 @@ def test_no_two_objects_have_the_same_kind_and_name(engine: Engine, row: str) ->
     assert len({(each["kind"], each["metadata"]["name"]) for each in rendered}) == len(rendered)
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", [OLDEST, *(pytest.param(each, marks=pytest.mark.long) for each in BETWEEN), NEWEST])
 def test_every_object_passes_the_strict_schema_of(version: str, engines: dict[str, Engine], row: str) -> None:
     found = {
         f"{each['kind']} {each['metadata']['name']}": faults(each, version) for each in engines["4"].render(MATRIX[row])

@@ -1,7 +1,7 @@
 """`make package-test`: installs the wheel into a clean environment for every Python on this machine, and runs the demo.
 
-`QUICK=1` uses only the oldest and the newest Python. Not part of the core suite, because every dependency is downloaded
-and installed for each Python.
+`QUICK=1` uses only the newest Python, and leaves out pipx. Not part of the core suite, because every dependency is
+downloaded and installed for each Python.
 """
 
 import json
@@ -45,12 +45,13 @@ class Installed:
 
 
 PYTHONS = pythons()
-if os.environ.get("QUICK"):
-    by_age = sorted(PYTHONS, key=lambda name: [int(part) for part in name.split()[0].split(".")])
-    PYTHONS = {name: PYTHONS[name] for name in (by_age[0], by_age[-1])}
+NEWEST = max(PYTHONS, key=lambda name: [int(part) for part in name.split()[0].split(".")])
+EACH_PYTHON = [
+    pytest.param(python, id=name, marks=() if name == NEWEST else pytest.mark.long) for name, python in PYTHONS.items()
+]
 
 
-@pytest.fixture(scope="module", params=list(PYTHONS.values()), ids=list(PYTHONS))
+@pytest.fixture(scope="module", params=EACH_PYTHON)
 def installed(
     request: pytest.FixtureRequest, built: Built, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Installed]:
@@ -113,7 +114,7 @@ def typed(way: str) -> str:
     return inline_code(row[1])[0].removesuffix(" run") + (" --version" if row[1].startswith("`uvx") else "")
 
 
-@pytest.mark.parametrize(("way", "program"), [("uv", None), ("pipx", "relay")])
+@pytest.mark.parametrize(("way", "program"), [("uv", None), pytest.param("pipx", "relay", marks=pytest.mark.long)])
 def test_a_tool_of_python_installs_the_relay(built: Built, tmp_path: Path, way: str, program: str | None) -> None:
     uv = Path(sys.executable).parent
     clone = unpack(built, tmp_path)

@@ -55,7 +55,6 @@ def few_ports() -> Iterator[None]:
         ports.write_text(usual)
 
 
-@pytest.mark.quick
 async def test_with_few_local_ports_no_attempt_fails(bench: Bench, report: Report) -> None:
     bench.receiver.answer = slow
     process = bench.start()
@@ -111,7 +110,6 @@ async def test_another_replica_delivers_the_jobs_of_a_blocked_one(bench: Bench, 
     report(await bench.judged(), recovery_s, BLOCKED_S)
 
 
-@pytest.mark.quick
 async def test_a_hanging_resolver_delays_only_the_names_it_serves(bench: Bench, report: Report) -> None:
     file = bench.sandbox.path / "resolv.conf"
     file.write_text("nameserver 127.0.0.1\n")
@@ -170,7 +168,7 @@ async def test_a_clock_that_jumps_a_day_changes_nothing(bench: Bench, report: Re
     [
         pytest.param("exec 2>/dev/full; exec", marks=pytest.mark.quick),
         "exec 2>&-; exec",
-        pytest.param("mkfifo pipe; sleep 9 <pipe & exec 2>pipe; kill $!; exec", marks=pytest.mark.quick),
+        "mkfifo pipe; sleep 9 <pipe & exec 2>pipe; kill $!; exec",
     ],
     ids=["a full disk", "closed", "a pipe that nobody reads any more"],
 )
@@ -195,7 +193,7 @@ def collector(trouble: Literal["hangs", "is gone"]) -> Iterator[socket.socket]:
         yield listener
 
 
-@pytest.mark.parametrize("trouble", [pytest.param("hangs", marks=pytest.mark.quick), "is gone"])
+@pytest.mark.parametrize("trouble", ["hangs", "is gone"])
 async def test_a_collector_in_trouble_holds_up_no_delivery_and_no_end(
     bench: Bench, report: Report, trouble: Literal["hangs", "is gone"]
 ) -> None:

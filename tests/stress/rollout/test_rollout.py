@@ -91,6 +91,7 @@ async def test_old_code_refuses_a_schema_that_is_not_for_it(
     await all_done_in_order(shop, receiver, len(producing.committed))
 
 
+@pytest.mark.long
 async def test_one_replica_becomes_eight_and_one_again_under_load(shop: Installation, receiver: Receiver) -> None:
     first = await shop.start("first")
     async with load(shop.dsn, receiver) as producing:

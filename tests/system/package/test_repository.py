@@ -40,6 +40,12 @@ def test_a_job_in_a_container_lets_git_read_the_checkout(workflow: Path) -> None
         assert "container" not in job or any("safe.directory" in each for each in before_the_last), name
 
 
+def test_the_folders_of_the_core_exist() -> None:
+    # pytest passes over a missing one, whose tests would leave `make test` unnoticed after a rename.
+    [core] = re.findall(r"^CORE := (.*)", text("Makefile").replace("\\\n", ""), re.MULTILINE)
+    assert [folder for folder in core.split() if not (ROOT / folder).is_dir()] == []
+
+
 def test_each_package_is_published_from_an_environment_of_its_name() -> None:
     job = yaml.safe_load(text(".github/workflows/release.yml"))["jobs"]["packages"]
     environments = {
