@@ -23,13 +23,14 @@ from relay.telemetry import event, shortages
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _LONGEST_PAUSE_S = 5.0
 
+Step = Callable[[], Awaitable[float]]
 Fault = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
 
 
 class Loop:
     """Calls `step`, which returns the seconds until its next call; `wake` makes that call earlier."""
 
-    def __init__(self, name: str, step: Callable[[], Awaitable[float]], rng: random.Random) -> None:
+    def __init__(self, name: str, step: Step, rng: random.Random) -> None:
         self.name = name
         #: When a step last succeeded, on the monotonic clock.
         self.succeeded_s = -math.inf

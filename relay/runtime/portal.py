@@ -9,10 +9,9 @@ from collections.abc import AsyncIterator
 from relay.config import Settings
 from relay.config.keyring import Keyring
 from relay.database.connection.faults import ERRORS
-from relay.database.schema.migrate import compare
-from relay.errors import ConfigError, RelayError, SchemaError
+from relay.errors import ConfigError, RelayError
 from relay.operator.portal import PortalSessions
-from relay.runtime.startup import open_pool, retried
+from relay.runtime.startup import open_pool, usable_schema
 from relay.telemetry import event
 from relay.web.portal.app import Portal
 from relay.web.server import serve_portal
@@ -30,9 +29,7 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
         raise ConfigError("portal: the configuration has no such section; add it with at least portal.url")
     if not (port := port or settings.portal.port):
         raise ConfigError("portal.port: is not set; set it, or pass --port")
-    comparison = await retried(lambda: compare(settings.database.current_dsn()))
-    if not comparison.usable:
-        raise SchemaError(comparison.sentence)
+    await usable_schema(settings)
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)

@@ -8,15 +8,15 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from collections.abc import Set as AbstractSet
+import signal
+from collections.abc import Mapping
 from pathlib import Path
 
 from relay.config import Settings, load, renewed
 from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
 from relay.errors import ConfigError
-from relay.http.sender import Sender
-from relay.model.destination import Destination
+from relay.model.loop import LoopName
+from relay.runtime.outbox.registry import report_differences
 from relay.runtime.replica import Replica
 from relay.telemetry import configure_logging, event
 
@@ -24,22 +24,26 @@ _POLL_S = 3.0
 # A change is applied once the files have stayed the same for this long: they may still be being written.
 _STEADY_S = 0.5
 
-Compare = Callable[[Sequence[Destination], AbstractSet[str]], Awaitable[None]]
+
+def reload_on_change(replica: Replica, configuration: Configuration) -> None:
+    """Adds the loop that applies a changed configuration, and does so at once after SIGHUP."""
+    reloader, loops = Reloader(replica, configuration), replica.process.loops
+    loops.add(LoopName.RELOAD, reloader.step)
+
+    def reload() -> None:
+        reloader.request()
+        loops.wake(LoopName.RELOAD)
+
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload)
 
 
 class Reloader:
-    """Keeps the configuration in use the same as the one on disk.
+    """Keeps the configuration in use the same as the one on disk. `configuration` is the one of the replica's start."""
 
-    `compare` is called with the destinations of a newly applied configuration, and with the names of those that were
-    skipped. It logs where the registry differs from them.
-    """
-
-    def __init__(self, configuration: Configuration, *, replica: Replica, sender: Sender, compare: Compare) -> None:
+    def __init__(self, replica: Replica, configuration: Configuration) -> None:
         self._started_with = configuration.settings
         self._configuration = configuration
         self._replica = replica
-        self._sender = sender
-        self._compare = compare
         # The digest of the last poll, and that of the last reload.
         self._polled = self._reloaded = b""
         self._requested = False
@@ -66,7 +70,8 @@ class Reloader:
             self._reloaded = polled
             await self._reload(requested=requested)
         if self._comparison_due:
-            await self._compare(self._configuration.destinations, self._skipped.keys())
+            database, destinations = self._replica.outbox.database, self._configuration.destinations
+            await report_differences(database, self._started_with, destinations, self._skipped.keys())
             self._comparison_due = False
         return _POLL_S if steady else _STEADY_S
 
@@ -111,7 +116,7 @@ class Reloader:
         if broken := [why for name, why in usable.broken_destinations().items() if name in in_use]:
             raise ConfigError("\n".join(broken))
         destinations = usable.resolved_destinations()
-        self._sender.read(destinations)
+        self._replica.process.senders.configured.read(destinations)
         return Configuration(settings, destinations), usable
 
     def _apply(self, wanted: Configuration, usable: Settings) -> None:

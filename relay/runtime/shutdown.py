@@ -7,13 +7,13 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Collection
 
 from relay.database.connection.faults import ERRORS
-from relay.http.sender import Sender
-from relay.pipeline.dispatch import Dispatcher
+from relay.maintenance.gauges import Sampler
 from relay.pipeline.settle import Settler
-from relay.runtime.loop import Loop
+from relay.runtime.outbox.outbox import Outbox
+from relay.runtime.process import Process
 from relay.telemetry import event
 
 # How long writing the last outcomes may take after the drain.
@@ -25,41 +25,20 @@ _SAMPLE_S = 1.0
 _CANCEL_S = 0.5
 
 
-async def stop(
-    loops: Mapping[str, Loop],
-    tasks: Mapping[str, asyncio.Task[None]],
-    *,
-    dispatchers: Collection[Dispatcher],
-    senders: Collection[Sender],
-    settler: Settler,
-    sample: Callable[[], Awaitable[object]],
-    drain_s: float,
-    grace_s: float,
-) -> None:
-    """Ends the loops and all `tasks`. Open requests may finish within `drain_s` seconds; then they are cut off.
-
-    `sample` writes the last attempts to outbox.traffic.
-    """
+async def shut_down(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
+    """Ends all loops and their `tasks`. Open requests may finish within `replica.drain_s`; then they are cut off."""
     began_s = time.monotonic()
-    # The loops that renew leases and write outcomes keep running until the end.
-    for name in loops.keys() - {"settle", "renew"}:
-        loops[name].stop()
-    if "listen" in tasks:
-        tasks["listen"].cancel()
-    for dispatcher in dispatchers:
-        dispatcher.stop()
+    drain_s, grace_s = process.settings.replica.drain_s, process.settings.replica.termination_grace_s
+    process.loops.stop()
+    outbox.stop()
     # A request that got its connection only late in the drain might be cut off, and then be sent twice.
-    for sender in senders:
-        sender.handshakes.stop()
-    # The claim under way may still bring jobs, which the dispatcher releases.
-    await asyncio.wait([tasks["claim"]], timeout=drain_s)
-    tasks["claim"].cancel()
-    cut_off = sum([await each.drain(max(0.0, began_s + drain_s - time.monotonic())) for each in dispatchers])
-    if cut_off:
+    process.senders.stop_handshakes()
+    if cut_off := await outbox.drain(began_s + drain_s):
         event(logging.WARNING, "drain_cut_off", jobs=cut_off, drain_s=drain_s)
-    await _write_last_outcomes(settler, min(time.monotonic() + _SETTLE_S, began_s + grace_s - _CLOSING_S))
-    await _cancel(tasks.values())
-    await _write_last_sample(sample)
+    deadline_s = min(time.monotonic() + _SETTLE_S, began_s + grace_s - _CLOSING_S)
+    await _write_last_outcomes(outbox.pipeline.settler, deadline_s)
+    await _cancel(tasks)
+    await _write_last_sample(outbox.maintenance.sampler)
 
 
 async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
@@ -70,10 +49,12 @@ async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
         event(logging.ERROR, "outcomes_not_written", advice=advice)
 
 
-async def _write_last_sample(sample: Callable[[], Awaitable[object]]) -> None:
+async def _write_last_sample(sampler: Sampler) -> None:
+    """Writes the last attempts to outbox.traffic."""
+
     async def write() -> None:
         with contextlib.suppress(*ERRORS):
-            await sample()
+            await sampler.step()
 
     task = asyncio.create_task(write(), name="last sample")
     await asyncio.wait([task], timeout=_SAMPLE_S)

@@ -10,7 +10,9 @@ from typing import TypeVar
 from relay.config import Settings
 from relay.database.connection.faults import UNAVAILABLE, raise_if_cancelled
 from relay.database.connection.pool import Database
-from relay.errors import DatabaseUnavailableError
+from relay.database.schema.migrate import compare
+from relay.database.schema.migration import Comparison
+from relay.errors import DatabaseUnavailableError, SchemaError
 from relay.telemetry import event
 
 T = TypeVar("T")
@@ -35,6 +37,14 @@ async def retried(call: Callable[[], Awaitable[T]]) -> T:
                 event(logging.WARNING, "database_awaited", why=str(error), for_s=STARTUP_S)
             pause_s = min(_LONGEST_PAUSE_S, 2 * pause_s or 0.1)
             await asyncio.sleep(min(left_s, pause_s * random.uniform(0.5, 1.5)))
+
+
+async def usable_schema(settings: Settings) -> Comparison:
+    """Returns how the database's schema compares with this version's. Raises SchemaError if it cannot be used."""
+    comparison = await retried(lambda: compare(settings.database.current_dsn()))
+    if not comparison.usable:
+        raise SchemaError(comparison.sentence)
+    return comparison
 
 
 def open_pool(

@@ -4,7 +4,7 @@ An unreachable receiver fails none of them: backoff, circuit breakers and dead l
 """
 
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 from starlette.requests import Request
@@ -12,9 +12,10 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 from relay.database.schema.migration import Comparison
+from relay.model.loop import LoopName
 
 # These loops need no statement to succeed, so their progress does not show that the database answers.
-_WITHOUT_DATABASE = {"reload", "glance", "supersede", "scan"}
+_WITHOUT_DATABASE = {LoopName.RELOAD, LoopName.GLANCE, LoopName.SUPERSEDE, LoopName.SCAN}
 
 _FAULTS: Mapping[str, str] = {
     "database_away": "the database is unreachable",
@@ -38,32 +39,22 @@ class LoopState(Protocol):
     def stuck_s(self) -> float: ...
 
 
-class SamplerState(Protocol):
-    """The part of `relay.maintenance.gauges.Sampler` that health reads."""
-
-    @property
-    def schema(self) -> Comparison | None: ...
-
-
 class ReplicaState(Protocol):
     """The part of `relay.runtime.replica.Replica` that health reads."""
 
     started: bool
 
     @property
-    def destinations(self) -> Collection[str]: ...
-
-    @property
-    def has_endpoints(self) -> bool: ...
-
-    @property
-    def loops(self) -> Mapping[str, LoopState]: ...
-
-    @property
     def stopping(self) -> bool: ...
 
     @property
-    def sampler(self) -> SamplerState: ...
+    def has_receivers(self) -> bool: ...
+
+    @property
+    def schema(self) -> Comparison | None: ...
+
+    @property
+    def loops(self) -> Sequence[LoopState]: ...
 
 
 class Health:
@@ -85,12 +76,12 @@ class Health:
         found = self.starting()
         if self._replica.stopping:
             found.append("stopping: finishing the requests in flight")
-        if not (self._replica.destinations or self._replica.has_endpoints):
+        if not self._replica.has_receivers:
             found.append("no destination is configured: pass the file with --config or RELAY_CONFIG")
-        schema = self._replica.sampler.schema
+        schema = self._replica.schema
         if schema is not None and not schema.usable:
             found.append(schema.sentence)
-        loops = self._replica.loops.values()
+        loops = self._replica.loops
         found += [
             f"{sentence} (reported by {', '.join(names)})"
             for fault, sentence in _FAULTS.items()
@@ -109,7 +100,7 @@ class Health:
         If all loops are stuck, the database does not answer. A restart would not help, and would lose the outcomes that
         are not written yet.
         """
-        loops = self._replica.loops.values()
+        loops = self._replica.loops
         since_s = time.monotonic() - self._stall_s
         database_answers = any(each.succeeded_s > since_s for each in loops if each.name not in _WITHOUT_DATABASE)
         return [

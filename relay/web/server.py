@@ -1,4 +1,4 @@
-"""The HTTP servers. `relay.runtime.run` lists the routes of the replica's, and the portal has another.
+"""The HTTP servers. `relay.runtime.web` lists the routes of the replica's, and the portal has another.
 
 They share the event loop with deliveries, so a handler must never compute for long.
 """

@@ -27,10 +27,8 @@ MODULES = (
     "relay.cli.main",
     "relay.operator.ping",
     "relay.runtime.run",
+    "relay.runtime.web",
     "relay.web.admin.app",
-    "relay.web.health",
-    "relay.web.metrics",
-    "relay.web.server",
     "uvloop",
 )
 

@@ -17,12 +17,14 @@ from aiohttp import web as http
 
 from relay.config import load
 from relay.config.changes import Configuration
-from relay.database.connection.pool import Database
 from relay.http.sender import Sender
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
+from relay.runtime.loop import Loop
+from relay.runtime.process import Process
+from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
-from relay.runtime.run import reload_on_change
+from relay.runtime.senders import Senders
 from relay.web import health
 from relay.web.server import serve
 from tests.conftest import Connection
@@ -60,9 +62,14 @@ class Embedded:
     replica: Replica
     web: Web
 
+    def loop(self, name: str) -> Loop:
+        """The loop that the probes call so."""
+        [loop] = [each for each in self.replica.loops if each.name == name]
+        return loop
+
     def stall(self, name: str) -> None:
         """Makes the next step of a loop hang."""
-        loop = self.replica.loops[name]
+        loop = self.loop(name)
 
         async def never() -> float:
             await asyncio.Event().wait()
@@ -80,18 +87,11 @@ async def embedded(database: str, tmp_path: Path) -> AsyncIterator[Embedded]:
     file.write_text(json.dumps(configuration))
     settings = load(file, {})
     async with AsyncExitStack() as stack:
-        connections = await stack.enter_async_context(Database(database, name="relay test-00000000"))
-        sender = await stack.enter_async_context(Sender())
-        replica = Replica(
-            settings,
-            (Destination("shop", "http://127.0.0.1:1/"),),
-            locked_by="test-00000000",
-            name="relay test-00000000",
-            database=connections,
-            sender=sender,
-            traces=None,
-        )
-        reload_on_change(replica, sender, connections, Configuration(settings, ()))
+        process = Process(settings, [Destination("shop", "http://127.0.0.1:1/")], Senders(Sender()))
+        replica = Replica(process)
+        await stack.enter_async_context(replica.outbox.database)
+        await stack.enter_async_context(process.senders.opened())
+        reload_on_change(replica, Configuration(settings, ()))
         stack.callback(asyncio.get_running_loop().remove_signal_handler, signal.SIGHUP)
         routes = health.routes(health.Health(replica, stall_s=STALL_S))
         port = await stack.enter_async_context(serve(routes, host="127.0.0.1", port=0))
@@ -131,7 +131,7 @@ async def test_a_missing_schema_makes_the_replica_unready(running: Embedded, con
 
 @pytest.mark.parametrize("name", LOOPS)
 async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedded, name: str) -> None:
-    assert set(running.replica.loops) == set(LOOPS)
+    assert tuple(each.name for each in running.replica.loops) == LOOPS
     await running.web.answers("/readyz", 200)
     running.stall(name)
     assert await running.web.answers("/readyz", 503, text=f"loop {name} has made no progress for")
@@ -149,7 +149,7 @@ async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
         if name not in {"reload", "glance"}:
             running.stall(name)
     await running.web.answers("/readyz", 503, text="loop sample has made no progress")
-    stuck = running.replica.loops["claim"]
+    stuck = running.loop("claim")
     async with asyncio.timeout(30):
         while stuck.stuck_s < 2.5 * STALL_S:
             await asyncio.sleep(0.05)
@@ -158,7 +158,7 @@ async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
 
 async def test_a_loop_that_sleeps_as_planned_is_not_stalled(running: Embedded) -> None:
     await running.web.answers("/readyz", 200)
-    renew = running.replica.loops["renew"]  # sleeps for a third of a lease, 20 s
+    renew = running.loop("renew")  # sleeps for a third of a lease, 20 s
     async with asyncio.timeout(30):
         while renew.succeeded_s > time.monotonic() - 1.5 * STALL_S:
             await asyncio.sleep(0.05)

@@ -1,119 +1,94 @@
-"""The part of a replica that serves endpoints: a second dispatcher and claim policy, of the same classes as the first.
+"""The pipeline's branch for endpoints: a second dispatcher and claim policy, of the same classes as the first.
 
 They have slots, connections and payload bytes of their own, so that no number of endpoints delays a configured
 destination. The leases, the settler and all statements of the lane protocol are shared.
 """
 
-import asyncio
-import random
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 
 from relay.config.keyring import Keyring
-from relay.config.sections import ReplicaSection
-from relay.database.connection.pool import Database
 from relay.database.store.endpoints import EndpointStore
-from relay.database.store.jobs import Store
+from relay.http.sender import Sender
 from relay.model.delivery import Job, Settlement
 from relay.model.endpoint import EndpointPolicy
+from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.operator.endpoints.sealing import seal
 from relay.pipeline.claim.claimer import Claimer
-from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.claim.policy import ClaimPolicy
-from relay.pipeline.dispatch import Deliver, Dispatcher
+from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.endpoints.cache import EndpointCache
 from relay.pipeline.endpoints.scout import EndpointScout
+from relay.runtime.outbox.trunk import Trunk
 
 
 class Endpoints:
-    """The arguments are those of `Dispatcher`, `ClaimPolicy`, `Claimer` and `EndpointScout`.
+    """Claims, dispatches and delivers the jobs of the endpoints that its scout has loaded into `cache`."""
 
-    `wake_loop` wakes a loop of the replica.
-    """
-
-    def __init__(
-        self,
-        policy: EndpointPolicy,
-        replica: ReplicaSection,
-        *,
-        database: Database,
-        store: Store,
-        flag: IdleFlag,
-        group: asyncio.TaskGroup,
-        deliver: Deliver,
-        on_claimed: Callable[[Sequence[Job], float], None],
-        settle: Callable[[Settlement], None],
-        remaining_s: Callable[[Job], float],
-        wake_loop: Callable[[str], None],
-        epoch_s: Callable[[], float],
-        payload_budget_bytes: int,
-        connection_budget: int,
-        congested: Callable[[], bool],
-        rng: random.Random,
-    ) -> None:
+    def __init__(self, trunk: Trunk, policy: EndpointPolicy, sender: Sender) -> None:
+        process, loops, replica = trunk.process, trunk.loops, trunk.process.settings.replica
         self._policy = policy
-        self._database = database
         self._keyring = Keyring(policy.keys)
-        self._settle = settle
-        self._wake_loop = wake_loop
-        served = ServedDestinations()
+        self._database = trunk.database
+        self._settle = trunk.settle
+        self._loops = loops
+        served, budget = ServedDestinations(), sender.pool.size
         self.dispatcher = Dispatcher(
             served,
-            group=group,
-            deliver=deliver,
+            group=process.group,
+            deliver=trunk.deliver_with(sender),
             settle=self._on_outcome,
-            remaining_s=remaining_s,
+            remaining_s=trunk.remaining_s,
             wake=lambda name: self._claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
             look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
-            payload_budget_bytes=payload_budget_bytes,
-            connection_budget=connection_budget,
+            payload_budget_bytes=process.payload_part_bytes,
+            connection_budget=budget,
             tenant_limit=policy.max_in_flight_per_tenant,
-            rng=rng,
+            rng=process.rng,
         )
         self._claims: ClaimPolicy = ClaimPolicy(
             served,
             replica,
             dispatcher=self.dispatcher,
-            flag=flag,
+            flag=trunk.flag,
             polls=False,
-            wake_claim=lambda: wake_loop("endpoint_claim"),
-            wake_scout=lambda: wake_loop("scout"),
+            wake_claim=lambda: loops.wake(LoopName.ENDPOINT_CLAIM),
+            wake_scout=trunk.wake_scouts,
             clock=time.monotonic,
-            rng=rng,
+            rng=process.rng,
         )
         self.cache = EndpointCache(
-            served, policy, self._keyring, is_busy=self._is_busy, most_busy=connection_budget, epoch_s=epoch_s
+            served, policy, self._keyring, is_busy=self._is_busy, most_busy=budget, epoch_s=trunk.clock.epoch_s
         )
-        claimer = Claimer(store, self._claims, on_claimed=on_claimed)
+        claimer = Claimer(trunk.store, self._claims, on_claimed=trunk.on_claimed)
         self._scout = EndpointScout(
-            EndpointStore(database, self._keyring.ids, lease_s=replica.lease_s),
+            EndpointStore(trunk.database, self._keyring.ids, lease_s=replica.lease_s),
             self.cache,
             self._claims,
             replica,
             seal=self._seal,
             write_flag=lambda found: claimer.write_flag(found=found),
-            on_chores=lambda: wake_loop("endpoint_chores"),
-            congested=congested,
+            on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
+            congested=lambda: sender.handshakes.waiting > 0,
         )
-        #: The steps of the loops "endpoint_claim" and "endpoint_scout".
-        self.claim: Callable[[], Awaitable[float]] = claimer.step
-        self.scout: Callable[[], Awaitable[float]] = self._scout.step
+        loops.add(LoopName.ENDPOINT_CLAIM, trunk.hold_back(claimer.step))
+        loops.add(LoopName.ENDPOINT_SCOUT, self._scout.step)
 
     def wake(self, name: str) -> None:
         """Claims for an endpoint at once, since a job may be due."""
         if self._scout.want(name):
-            self._wake_loop("endpoint_scout")
+            self._loops.wake(LoopName.ENDPOINT_SCOUT)
 
     def poll_in(self, wait_s: float) -> None:
         """Polls after `wait_s` seconds at the latest."""
         if self._scout.poll_in(wait_s):
-            self._wake_loop("endpoint_scout")
+            self._loops.wake(LoopName.ENDPOINT_SCOUT)
 
     def on_gap(self) -> None:
         """Looks for the jobs whose NOTIFY may have been missed."""
         self._scout.hurry()
-        self._wake_loop("endpoint_scout")
+        self._loops.wake(LoopName.ENDPOINT_SCOUT)
 
     def accept(self, jobs: Sequence[Job]) -> None:
         """Takes claimed jobs, and sends those whose endpoint is still as it was loaded."""

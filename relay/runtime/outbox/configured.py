@@ -1,0 +1,78 @@
+"""The pipeline's branch for the destinations of the configuration, whose limits the replicas share as a fleet."""
+
+import time
+from collections.abc import Callable
+
+from relay.database.store.discards import Discards
+from relay.database.store.fleet import Fleet
+from relay.model.delivery import Job
+from relay.model.destination import Destination
+from relay.model.loop import LoopName
+from relay.pipeline.beat import Beat
+from relay.pipeline.claim.claimer import Claimer
+from relay.pipeline.claim.fronts import Fronts
+from relay.pipeline.claim.glance import Glance
+from relay.pipeline.claim.policy import ClaimPolicy
+from relay.pipeline.claim.scout import Scout
+from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.supersede import Superseder
+from relay.runtime.outbox.trunk import Trunk
+
+
+class Configured:
+    """Claims, dispatches and delivers the jobs of `Process.destinations`. `held_rows` is that of `Scout`."""
+
+    def __init__(self, trunk: Trunk, discards: Discards, *, held_rows: Callable[[], float]) -> None:
+        process, loops, store = trunk.process, trunk.loops, trunk.store
+        destinations, sender = process.destinations, process.senders.configured
+        self._loops = loops
+        self.dispatcher = Dispatcher(
+            destinations,
+            group=process.group,
+            deliver=trunk.deliver_with(sender),
+            settle=trunk.settle,
+            remaining_s=trunk.remaining_s,
+            wake=lambda name: self.claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
+            look_ahead=self._look_ahead,
+            payload_budget_bytes=process.payload_part_bytes,
+            connection_budget=sender.pool.size,
+            rng=process.rng,
+        )
+        self.claims: ClaimPolicy = ClaimPolicy(
+            destinations,
+            process.settings.replica,
+            dispatcher=self.dispatcher,
+            flag=trunk.flag,
+            wake_claim=lambda: loops.wake(LoopName.CLAIM),
+            wake_scout=trunk.wake_scouts,
+            clock=time.monotonic,
+            rng=process.rng,
+        )
+        self._superseder = Superseder(discards, on_seen=self.dispatcher.on_seen)
+        self._fleet = Fleet(trunk.database, destinations, name=process.locked_by)
+        claimer = Claimer(store, self.claims, on_claimed=trunk.on_claimed)
+        scout = Scout(store, self.claims, fronts=Fronts(trunk.database, destinations), held_rows=held_rows)
+        loops.add(LoopName.CLAIM, trunk.hold_back(claimer.step))
+        loops.add(LoopName.SCOUT, scout.step)
+        loops.add(LoopName.GLANCE, Glance(store, self.claims, crowded=lambda: self.dispatcher.slots.crowded).step)
+        loops.add(LoopName.BEAT, self._beat(trunk).step)
+        loops.add(LoopName.SUPERSEDE, self._superseder.step)
+
+    async def leave_fleet(self) -> None:
+        """Tells the other replicas that this one starts no more jobs."""
+        await self._fleet.leave(idle=self.claims.idle)
+
+    def _beat(self, trunk: Trunk) -> Beat:
+        return Beat(
+            self._fleet,
+            queues=lambda: self.dispatcher.queues,
+            on_change=self.dispatcher.reconsider,
+            on_routing_failure=lambda: self._loops.wake(LoopName.ROUTE),
+            on_expiring=lambda: self._loops.wake(LoopName.EXPIRE),
+            idle=lambda: self.claims.idle,
+            clock=trunk.clock,
+        )
+
+    def _look_ahead(self, job: Job, destination: Destination) -> None:
+        self._superseder.put(job, destination)
+        self._loops.wake(LoopName.SUPERSEDE)

@@ -1,0 +1,138 @@
+"""The database's half of a replica: what it consists of, and how it starts and stops."""
+
+import asyncio
+import contextlib
+import time
+
+from relay.database.connection.faults import ERRORS
+from relay.database.schema.migration import Comparison
+from relay.database.schema.problems import refuse_problems
+from relay.database.store.clock import Clock
+from relay.model.loop import LoopName
+from relay.model.notification import Command
+from relay.pipeline.listen import Listener
+from relay.runtime.loops import Loops
+from relay.runtime.outbox.maintenance import Maintenance
+from relay.runtime.outbox.pipeline import Pipeline
+from relay.runtime.process import Process
+from relay.runtime.startup import STARTUP_S, open_pool, retried
+
+# A stopping replica leaves the fleet once these loops have ended.
+_CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.BEAT)
+# These loops write outcomes and renew leases, which the open requests of a stopping replica still need.
+_UNTIL_THE_END = (LoopName.SETTLE, LoopName.RENEW)
+# These loops ask for the configuration in each step, and their pauses may be long.
+_WOKEN_BY_RELOAD = (LoopName.BEAT, LoopName.RECLAIM, LoopName.HEAL, LoopName.SCAN, LoopName.RETAIN, LoopName.SAMPLE)
+
+
+class Outbox:
+    """The outbox of one database, as `process` serves it.
+
+    The caller enters `database`, and then calls `prepare`, `start`, `stop` and `drain` in this order.
+    """
+
+    def __init__(self, process: Process) -> None:
+        settings, name = process.settings, process.connection_name
+        self._process = process
+        self.database = open_pool(settings, name, on_event_lost=process.report_lost_event)
+        #: The database's clock, which dates signatures; compared before the first claim and with every sample.
+        self.clock = Clock()
+        self.loops = Loops(process.rng)
+        self.pipeline: Pipeline = Pipeline(
+            process,
+            self.database,
+            self.clock,
+            self.loops,
+            hears=lambda: self.listener.hears,
+            held_rows=lambda: self.maintenance.sampler.held_rows,
+        )
+        self.maintenance: Maintenance = Maintenance(
+            process,
+            self.database,
+            self.clock,
+            self.loops,
+            store=self.pipeline.store,
+            discards=self.pipeline.discards,
+            wake=self.pipeline.wake,
+        )
+        self.listener: Listener = Listener(
+            settings.database.current_listen_dsn,
+            settings.database.current_dsn,
+            on_notify=self._on_notify,
+            on_gap=self.pipeline.on_gap,
+            connect_timeout_s=settings.database.connect_timeout_s,
+            connection_max_age_s=settings.database.connection_max_age_s,
+            name=f"{name} listen",
+            rng=process.rng,
+        )
+        self._claiming: asyncio.Task[None] | None = None
+        self._listening: asyncio.Task[None] | None = None
+
+    async def prepare(self, schema: Comparison) -> None:
+        """Waits for the database, refuses one that cannot be served, and reads its clock."""
+        await self.database.wait(STARTUP_S)
+        await retried(lambda: refuse_problems(schema, self.database))
+        await retried(self._read_clock)
+
+    def start(self) -> list[asyncio.Task[None]]:
+        """Starts the loops and the listener. Returns their tasks, which the caller cancels after `drain`."""
+        group = self._process.group
+        tasks = self.loops.start(group, but=_CLAIMING)
+        self._claiming = group.create_task(self._claim(), name="claim")
+        tasks.append(self._claiming)
+        if self._process.settings.replica.notify:
+            self._listening = group.create_task(self.listener.run(), name="listen")
+            tasks.append(self._listening)
+        return tasks
+
+    def on_configured(self) -> None:
+        """Applies the settings that a reload has given the process."""
+        self.pipeline.store.keep_done = self._process.retention().done_s > 0
+        for name in _WOKEN_BY_RELOAD:
+            self.loops.wake(name)
+
+    def stop(self) -> None:
+        """Starts no more jobs and releases the waiting ones. Open requests go on, and their outcomes are written."""
+        self.loops.stop(but=_UNTIL_THE_END)
+        if self._listening is not None:
+            self._listening.cancel()
+        for dispatcher in self.pipeline.dispatchers:
+            dispatcher.stop()
+
+    async def drain(self, deadline_s: float) -> int:
+        """Waits for the open requests until `deadline_s` (monotonic), then cuts off the rest; returns how many."""
+
+        def left_s() -> float:
+            return max(0.0, deadline_s - time.monotonic())
+
+        # The claim under way may still bring jobs, which the dispatcher releases.
+        if self._claiming is not None:
+            await asyncio.wait([self._claiming], timeout=left_s())
+            self._claiming.cancel()
+        return sum([await each.drain(left_s()) for each in self.pipeline.dispatchers])
+
+    def cut_off(self) -> None:
+        """Cuts off all open requests at once and releases their jobs."""
+        for dispatcher in self.pipeline.dispatchers:
+            dispatcher.cut_off()
+
+    async def _read_clock(self) -> None:
+        async with self.database.transaction() as transaction:
+            await self.clock.compare(transaction)
+
+    async def _claim(self) -> None:
+        """Runs the claims and the beat; after that, tells the others that this replica starts no more jobs."""
+        await asyncio.gather(*(each.run() for each in self.loops if each.name in _CLAIMING))
+        # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
+        with contextlib.suppress(*ERRORS):
+            await self.pipeline.configured.leave_fleet()
+
+    def _on_notify(self, payload: str) -> None:
+        """Passes a NOTIFY on to the loop that it is meant for."""
+        match payload:
+            case Command.RESUME:
+                self.loops.wake(LoopName.BEAT)
+            case Command.REPLAY:
+                self.loops.wake(LoopName.REPLAY)
+            case _:
+                self.pipeline.on_notify(payload)

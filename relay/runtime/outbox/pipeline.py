@@ -1,0 +1,151 @@
+"""Connects the stages that a job passes: claim → dispatch → deliver → settle.
+
+Stages do not import each other: each gets what it needs of another as a function. The configured destinations and the
+endpoints each have a branch with the first three stages. The leases and the settler serve both.
+"""
+
+from collections.abc import Callable, Sequence
+
+from relay.database.connection.pool import Database
+from relay.database.store.clock import Clock
+from relay.database.store.discards import Discards
+from relay.database.store.jobs import Store
+from relay.model.claim import Settled
+from relay.model.delivery import Job, Settlement
+from relay.model.discard import Discarded
+from relay.model.endpoint import is_endpoint
+from relay.model.loop import LoopName
+from relay.pipeline.claim.flag import IdleFlag
+from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.leases import LeaseKeeper
+from relay.pipeline.settle import Settler
+from relay.runtime.loops import Loops
+from relay.runtime.outbox.configured import Configured
+from relay.runtime.outbox.endpoints import Endpoints
+from relay.runtime.outbox.trunk import Trunk
+from relay.runtime.process import Process
+
+
+class Pipeline:
+    """Builds the stages, adds their loops to `loops`, and hands jobs from one stage to the next.
+
+    `hears` returns whether NOTIFYs arrive, and `held_rows` how many dead rows vacuum is kept from removing.
+    """
+
+    def __init__(
+        self,
+        process: Process,
+        database: Database,
+        clock: Clock,
+        loops: Loops,
+        *,
+        hears: Callable[[], bool],
+        held_rows: Callable[[], float],
+    ) -> None:
+        replica, policy, endpoint_sender = process.settings.replica, process.endpoint_policy, process.senders.endpoints
+        self._tally = process.tally
+        self._traces = process.traces
+        self._loops = loops
+        self.store = Store(
+            database,
+            locked_by=process.locked_by,
+            lease_s=replica.lease_s,
+            keep_done=process.retention().done_s > 0,
+            endpoints=policy,
+            on_unread=self._on_unread,
+        )
+        self.discards = Discards(database, on_discarded=self._on_discarded)
+        self.leases = LeaseKeeper(self.store, replica.lease_s)
+        self.settler = Settler(self.store, on_settled=self._on_settled)
+        loops.add(LoopName.SETTLE, self.settler.step)
+        loops.add(LoopName.RENEW, self.leases.step)
+        trunk = Trunk(
+            process=process,
+            database=database,
+            clock=clock,
+            loops=loops,
+            store=self.store,
+            flag=IdleFlag(notify=replica.notify, hears=hears),
+            hold_back=self.settler.hold_back,
+            on_claimed=self._on_claimed,
+            remaining_s=self.leases.remaining_s,
+            settle=self._on_outcome,
+            wake_scouts=self._wake_scouts,
+        )
+        self.configured = Configured(trunk, self.discards, held_rows=held_rows)
+        self.endpoints = Endpoints(trunk, policy, endpoint_sender) if policy and endpoint_sender else None
+
+    @property
+    def dispatchers(self) -> Sequence[Dispatcher]:
+        """The dispatcher of each branch."""
+        return [branch.dispatcher for branch in (self.configured, self.endpoints) if branch is not None]
+
+    # What makes a branch look for jobs
+
+    def wake(self, name: str) -> None:
+        """Claims for a destination or an endpoint at once, since a job may be due."""
+        if self.endpoints is not None and is_endpoint(name):
+            self.endpoints.wake(name)
+        else:
+            self.configured.claims.wake(name)
+
+    def on_notify(self, payload: str) -> None:
+        """Handles a NOTIFY that announces a job."""
+        # An endpoint's NOTIFY goes there too, because it counts for the idle flag.
+        self.configured.claims.on_notify(payload)
+        if is_endpoint(payload):
+            self.wake(payload)
+
+    def on_gap(self) -> None:
+        """Looks for the jobs whose NOTIFY may have been missed."""
+        self._wake_scouts()
+        if self.endpoints is not None:
+            self.endpoints.on_gap()
+
+    def _wake_scouts(self) -> None:
+        self._loops.wake(LoopName.SCOUT)
+        if self.endpoints is not None:
+            self.endpoints.poll_in(0.0)
+
+    # A job's way, from its claim to its settle
+
+    def _on_claimed(self, jobs: Sequence[Job], since_s: float) -> None:
+        self._tally.claim(jobs, since_s)
+        if self._traces is not None:
+            self._traces.claimed(len(jobs), since_s)
+        self._dispatch(jobs, since_s)
+
+    def _dispatch(self, jobs: Sequence[Job], since_s: float) -> None:
+        self.leases.add(jobs, since_s)
+        if self.endpoints is not None:
+            self.endpoints.accept([job for job in jobs if is_endpoint(job.destination)])
+            jobs = [job for job in jobs if not is_endpoint(job.destination)]
+        self.configured.dispatcher.accept(jobs)
+
+    def _on_outcome(self, settlement: Settlement) -> None:
+        self._tally.ended(settlement)
+        if self.settler.put(settlement):
+            self._loops.wake(LoopName.SETTLE)
+
+    def _on_unread(self, locked_by: str) -> None:
+        self.settler.put_unread(locked_by)
+        self._loops.wake(LoopName.SETTLE)
+
+    def _on_settled(self, batch: Sequence[Settlement], settled: Settled, since_s: float) -> None:
+        self._tally.settle(batch, settled, since_s)
+        if self._traces is not None:
+            self._traces.settled(len(batch), since_s)
+        self._on_discarded(settled.discarded)
+        self.leases.remove(settlement.job for settlement in batch)
+        self._dispatch(settled.started, since_s)
+        for name in set(settled.due):
+            self.wake(name)
+        if any(each.status == "pending" and each.charged for each in batch):
+            self._wake_scouts()  # they learn when the retries are due
+        if settled.probe_in_s is not None and self.endpoints is not None:
+            self.endpoints.poll_in(settled.probe_in_s)
+
+    def _on_discarded(self, jobs: Sequence[Discarded]) -> None:
+        self._tally.discarded(jobs)
+        if self._traces is not None:
+            self._traces.discarded(jobs)

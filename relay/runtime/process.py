@@ -1,0 +1,59 @@
+"""What belongs to the process and to no database: its name, configuration, senders, telemetry and tasks."""
+
+import asyncio
+import logging
+import random
+import secrets
+from collections.abc import Sequence
+
+from relay.config import Settings
+from relay.config.sections import RetentionSection
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from relay.runtime.loops import Loops
+from relay.runtime.senders import Senders
+from relay.telemetry import event, otlp
+from relay.telemetry.tally import Tally
+
+# PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
+_NAME_BYTES = 50
+
+
+class Process:
+    """The process's half of a replica. Raises ConfigError if the traces or the section `endpoints` cannot be used."""
+
+    def __init__(self, settings: Settings, destinations: Sequence[Destination], senders: Senders) -> None:
+        #: Names the replica in leases; unique to this process.
+        self.locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
+        #: Names its connections to PostgreSQL.
+        self.connection_name = f"relay {self.locked_by[-_NAME_BYTES:]}"
+        #: A reload replaces them, so a part copies only values of the sections that need a restart.
+        self.settings = settings
+        #: The destinations that it serves. Every part of the replica asks this one object.
+        self.destinations = ServedDestinations(destinations)
+        self.senders = senders
+        self.tally = Tally(self.destinations)
+        self.traces = otlp.traces(self.locked_by, continued=settings.tracing.attempts == "child")
+        #: The section `endpoints` with its keys; None if it is absent.
+        self.endpoint_policy = settings.resolved_endpoints()
+        self.rng = random.Random()
+        #: Owns the task of every loop and of every delivery.
+        self.group = asyncio.TaskGroup()
+        #: The loops that belong to no database.
+        self.loops = Loops(self.rng)
+        self.destinations.watch(self.tally.add)
+        self.destinations.watch(lambda _names: senders.configured.configure(self.destinations.values()))
+
+    @property
+    def payload_part_bytes(self) -> int:
+        """The payload budget of the configured destinations. If there are endpoints, they have as much again."""
+        return self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
+
+    def retention(self) -> RetentionSection:
+        """The section `retention`, as of the last reload."""
+        return self.settings.retention
+
+    def report_lost_event(self, why: str) -> None:
+        """Counts and logs an event about the relay that the database could not store."""
+        self.tally.events_lost += 1
+        event(logging.ERROR, "event_lost", why=why)

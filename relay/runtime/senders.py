@@ -1,0 +1,49 @@
+"""The process's connections to receivers, and its access tokens."""
+
+import contextlib
+from collections.abc import AsyncIterator, Iterator
+from typing import Self
+
+from relay.http.endpoint_sender import EndpointSender
+from relay.http.sender import Sender
+from relay.rules.connection_budget import ConnectionBudget
+from relay.telemetry.instruments import Connections
+
+
+class Senders:
+    """The sender for the configured destinations, and with the section `endpoints` a second one for these."""
+
+    def __init__(self, configured: Sender, endpoints: Sender | None = None) -> None:
+        self.configured = configured
+        self.endpoints = endpoints
+
+    @classmethod
+    def within(cls, budget: ConnectionBudget) -> Self:
+        """Returns senders that each have their part of the budget."""
+        return cls(Sender(budget.part), EndpointSender(budget.part) if budget.halved else None)
+
+    def __iter__(self) -> Iterator[Sender]:
+        return (each for each in (self.configured, self.endpoints) if each is not None)
+
+    @contextlib.asynccontextmanager
+    async def opened(self) -> AsyncIterator[None]:
+        """Closes the connections when the context ends."""
+        async with self.configured, self.endpoints or contextlib.nullcontext():
+            yield
+
+    def stop_handshakes(self) -> None:
+        """Lets no more requests wait for a new TLS connection."""
+        for each in self:
+            each.handshakes.stop()
+
+    def connections(self, *, waiting: int) -> Connections:
+        """Counts the connections of all senders. `waiting` destinations are in line for a slot."""
+        return Connections(
+            budget=sum(each.pool.size for each in self),
+            busy=sum(each.pool.busy for each in self),
+            idle=sum(len(each.pool.idle) for each in self),
+            waiting=waiting,
+            waiting_handshakes=sum(each.handshakes.waiting for each in self),
+            full_handshakes=sum(each.handshakes.full for each in self),
+            resumed_handshakes=sum(each.handshakes.resumed for each in self),
+        )

@@ -1,0 +1,56 @@
+"""Serves a replica's health probes and metrics, and its dashboard and API."""
+
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Sequence
+
+from starlette.routing import BaseRoute
+
+from relay.runtime.replica import Replica
+from relay.runtime.startup import open_pool
+from relay.telemetry import event, prometheus
+from relay.telemetry.series import Series
+from relay.web import health, metrics, server
+
+
+@contextlib.asynccontextmanager
+async def served(replica: Replica, series: Series) -> AsyncIterator[None]:
+    """Serves all of them on `web.port` while the context is open."""
+    database, web = replica.process.settings.database, replica.process.settings.web
+    # A step may run a few statements, but at most one of them takes as long as a statement may.
+    stall_s = 2 * database.statement_timeout_s + database.connect_timeout_s
+    routes = [*health.routes(health.Health(replica, stall_s=stall_s)), *metrics.routes(lambda: prometheus.text(series))]
+    async with _dashboard(replica) as pages, server.serve([*routes, *pages], host=web.host, port=web.port):
+        event(logging.INFO, "web_started", host=web.host, port=web.port, dashboard=bool(pages))
+        yield
+
+
+@contextlib.asynccontextmanager
+async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
+    """Yields the routes of the dashboard and the API, which have their own connections; none without a token."""
+    process = replica.process
+    settings, web = process.settings, process.settings.web
+    tokens = settings.resolved_tokens()
+    if not tokens:
+        yield []
+        return
+    from relay.web.admin.access import SignOn  # noqa: PLC0415
+    from relay.web.admin.app import routes  # noqa: PLC0415
+    from relay.web.admin.local import LocalState  # noqa: PLC0415
+    from relay.web.admin.service import AdminService  # noqa: PLC0415
+
+    local = LocalState(process.tally, replica.sources().slots)
+    async with (
+        open_pool(settings, "relay web", on_event_lost=process.report_lost_event, pool_size=2) as database,
+        local.recording(),
+    ):
+        service = AdminService(
+            database,
+            replica=process.locked_by,
+            destinations=process.destinations,
+            local=local,
+            viewer_payloads=web.viewer_payloads,
+            endpoints=settings.resolved_endpoints(),
+            portal=settings.resolved_portal(),
+        )
+        yield routes(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)

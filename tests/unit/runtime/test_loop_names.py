@@ -1,0 +1,30 @@
+"""The loops that a replica has, by the names that its log, metrics and probes show."""
+
+import json
+from pathlib import Path
+
+from relay.config import load
+from relay.http.endpoint_sender import EndpointSender
+from relay.http.sender import Sender
+from relay.model.loop import LoopName
+from relay.runtime.outbox.outbox import Outbox
+from relay.runtime.process import Process
+from relay.runtime.senders import Senders
+
+
+async def test_an_outbox_with_endpoints_has_every_loop_that_a_part_can_wake(tmp_path: Path) -> None:
+    key, file = tmp_path / "key", tmp_path / "relay.yaml"
+    key.write_text("00" * 32)
+    endpoints = {"topics": {"order.paid": {}}, "keys": [{"file": str(key)}]}
+    file.write_text(json.dumps({"database": {"dsn": "postgresql://127.0.0.1:1/unused"}, "endpoints": endpoints}))
+    outbox = Outbox(Process(load(file, {}), (), Senders(Sender(), EndpointSender())))
+    names = [each.name for each in outbox.loops]
+    assert set(names) == set(LoopName) - {LoopName.RELOAD}
+    assert [name for name in names if name.startswith("endpoint_")] == [
+        "endpoint_claim",
+        "endpoint_scout",
+        "endpoint_heal",
+        "endpoint_chores",
+        "endpoint_lapse",
+        "endpoint_erasure",
+    ]
