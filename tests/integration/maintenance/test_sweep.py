@@ -20,6 +20,7 @@ from relay.pipeline.settle import Settler
 from relay.runtime.loop import Loop
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, settled_ids, webhook
+from tests.support.logged import records
 from tests.system.order.lane import EXPIRED
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
@@ -77,7 +78,7 @@ def jobs(connection: Connection) -> Jobs:
 
 def logged(caplog: pytest.LogCaptureFixture) -> list[tuple[str, int]]:
     """The logged events, each with its level."""
-    return [(record.getMessage(), record.levelno) for record in caplog.records]
+    return [(record.getMessage(), record.levelno) for record in records(caplog)]
 
 
 @pytest.mark.usefixtures("at_once")
@@ -188,7 +189,7 @@ async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
     assert await jobs.statuses() == ["pending", "blocked"]
     assert (logged(caplog), harness.woken, harness.sweeper.repaired) == ([("lane_healed", logging.ERROR)], ["a"], 1)
     await harness.sweeper.repair_stranded()
-    assert len(caplog.records) == 1
+    assert len(records(caplog)) == 1
 
 
 async def test_another_batch_of_blocked_lanes_follows_soon(

@@ -17,6 +17,7 @@ from relay.pipeline.queue import DestinationQueue
 from relay.rules.shares import BEAT_S
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import job
+from tests.support.logged import records
 from tests.support.table import value
 
 NAMES = ("shop", "mail")
@@ -179,7 +180,7 @@ async def test_beats_go_on_where_openssl_refuses_scrypt(
     monkeypatch.setattr("hashlib.scrypt", refuse)
     one, two = Replica(connections, "one"), Replica(connections, "two")
     assert [await each.beat.step() for each in (one, two, two)] == [BEAT_S] * 3
-    assert [each.msg for each in caplog.records] == ["fingerprints_failed"]
+    assert [each.msg for each in records(caplog)] == ["fingerprints_failed"]
 
 
 async def test_every_destination_that_waits_for_the_budget_is_published(

@@ -12,6 +12,7 @@ from relay.pipeline.leases import LeaseKeeper
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
 from tests.integration.pipeline.stage import LEASE_S, claim, insert
+from tests.support.logged import records
 
 REMAINING = "SELECT extract(epoch FROM locked_until - now())::float8 FROM outbox.job ORDER BY id"
 
@@ -50,7 +51,7 @@ async def test_a_lease_taken_by_another_replica_is_logged_once(
     await claim(other_store, 1)
     await leases.step()
     await leases.step()
-    lost = [record for record in caplog.records if record.getMessage() == "lease_lost"]
+    lost = [record for record in records(caplog) if record.getMessage() == "lease_lost"]
     assert [record.levelno for record in lost] == [logging.WARNING]
     taken, kept = sorted(jobs, key=lambda each: each.id)
     assert leases.remaining_s(taken) < 0 < leases.remaining_s(kept)
@@ -95,7 +96,7 @@ async def test_a_locked_row_is_no_lost_lease(
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job FOR UPDATE")
         await leases.step()
-    assert caplog.records == []
+    assert records(caplog) == []
     assert 0 < leases.remaining_s(jobs[0]) <= LEASE_S - 1
     await leases.step()
     assert leases.remaining_s(jobs[0]) > LEASE_S - 1
@@ -113,5 +114,5 @@ async def test_a_job_settled_during_its_renewal_is_not_reported_lost(
     leases.remove(jobs)
     await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
     await renewal
-    assert caplog.records == []
+    assert records(caplog) == []
     assert leases.remaining_s(jobs[0]) < 0

@@ -24,11 +24,20 @@ class Rotation:
 
     def change(self) -> str:
         """Changes the password in the database and ends the user's sessions; returns it for the file."""
+        password = self._set_password()
+        self.end_sessions()
+        return password
+
+    def rotate(self) -> None:
+        """Changes the password in the database and in the file, and only then ends the user's sessions."""
+        self.file.write_text(self._set_password())
+        self.end_sessions()
+
+    def _set_password(self) -> str:
         self._number += 1
         password = f"a 'quoted' \\ one@{self._number}"
         change = sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(USER), sql.Literal(password))
         self._admin.execute(change)
-        self.end_sessions()
         return password
 
     def end_sessions(self) -> None:

@@ -47,8 +47,7 @@ async def test_a_rotated_password_needs_no_restart(
         before = len(receiver.arrivals)
         for _ in range(5):
             await connection.execute(INSERT)
-        password = await asyncio.to_thread(rotation.change)
-        rotation.file.write_text(password)
+        await asyncio.to_thread(rotation.rotate)
         for _ in range(5):
             await connection.execute(INSERT)
         await receiver.wait_for(before + 10)
