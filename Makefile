@@ -14,10 +14,12 @@ READY := .venv/.ready
 DEMO := .venv/.demo
 SITE := .venv/.site
 SHORT := $(if $(QUICK),-m 'not long')
-# What `make test` runs: the unit tests, and the way of a job from its INSERT to its receiver. `make test-rest` runs
-# everything else in the tiers integration and system, so every test is in exactly one of them.
-CORE := tests/unit tests/integration/schema tests/integration/database tests/integration/pipeline \
+# `make test` runs the unit tests, and the way of a job from its INSERT to its receiver, without the tests that need
+# large tables or thousands of handshakes. `make test-rest` ignores exactly that, so each test is in one of the two.
+CORE_FOLDERS := tests/integration/schema tests/integration/database tests/integration/pipeline \
 	tests/integration/maintenance tests/system/runtime tests/system/order
+LARGE := %_plans.py %_cost.py %/test_handshakes.py
+CORE := tests/unit $(filter-out $(LARGE),$(wildcard $(CORE_FOLDERS:%=%/test_*.py)))
 
 # The tests start the relay hundreds of times, and each start would compile it again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -76,9 +78,9 @@ psql: $(DEMO) ## open psql in the database of `make stand`
 
 # pytest reads testpaths only if ARGS has no path.
 test: $(READY) ## run the unit tests and those of the core; ARGS=tests/integration/cli runs any path instead
-	@$(BIN)/pytest -n $(WORKERS) -o testpaths='$(CORE)' $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) --no-header -o testpaths='$(CORE)' $(ARGS)
 
-test-rest: $(READY) ## run the other integration and system tests: commands, web, endpoints, telemetry, pages, packages
+test-rest: $(READY) ## run the other integration and system tests: commands, web, endpoints, telemetry, plans, pages, packages
 	@$(BIN)/pytest -n $(WORKERS) -o testpaths='tests/integration tests/system' $(CORE:%=--ignore=%) $(ARGS)
 
 lint: $(READY) ## check style, types, imports, migrations, and that generated files are current

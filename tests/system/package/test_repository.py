@@ -41,8 +41,8 @@ def test_a_job_in_a_container_lets_git_read_the_checkout(workflow: Path) -> None
 
 
 def test_the_folders_of_the_core_exist() -> None:
-    # pytest passes over a missing one, whose tests would leave `make test` unnoticed after a rename.
-    [core] = re.findall(r"^CORE := (.*)", text("Makefile").replace("\\\n", ""), re.MULTILINE)
+    # make passes over a missing one, whose tests would leave `make test` unnoticed after a rename.
+    [core] = re.findall(r"^CORE_FOLDERS := (.*)", text("Makefile").replace("\\\n", ""), re.MULTILINE)
     assert [folder for folder in core.split() if not (ROOT / folder).is_dir()] == []
 
 
