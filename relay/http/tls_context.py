@@ -31,10 +31,10 @@ def why_slow(openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes
     """Return what makes new connections costly with this version of OpenSSL and this Python, if anything does."""
     causes = []
     if (3, 0) <= openssl < (3, 2):
-        causes.append(f"OpenSSL {openssl[0]}.{openssl[1]} is slow at reading certificates, unlike 3.2 and newer")
+        causes.append(f"OpenSSL {openssl[0]}.{openssl[1]} is slow at reading certificates (3.2 and newer are not)")
     if not resumes:
-        causes.append("no TLS session is resumed with this Python, unlike 3.12.7, 3.13.1 and newer")
-    return " and ".join(causes) or None
+        causes.append("this Python resumes no TLS session (3.12.7, 3.13.1 and newer do)")
+    return ", and ".join(causes) or None
 
 
 def _file_fault(tls: Tls) -> str | None:

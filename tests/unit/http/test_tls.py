@@ -209,7 +209,14 @@ async def test_the_configured_minimum_version_is_enforced(sender: Sender, author
 @pytest.mark.parametrize(("openssl", "slow"), [((1, 1), False), ((3, 0), True), ((3, 1), True), ((3, 2), False)])
 def test_only_the_first_versions_of_openssl_3_are_called_slow(openssl: tuple[int, int], *, slow: bool) -> None:
     assert ("OpenSSL" in (why_slow(openssl, resumes=True) or "")) is slow
-    assert "no TLS session is resumed" in why_slow(openssl, resumes=False)
+    assert "resumes no TLS session" in why_slow(openssl, resumes=False)
+
+
+def test_two_causes_of_slow_connections_stay_apart() -> None:
+    assert why_slow((3, 0), resumes=False) == (
+        "OpenSSL 3.0 is slow at reading certificates (3.2 and newer are not), "
+        "and this Python resumes no TLS session (3.12.7, 3.13.1 and newer do)"
+    )
 
 
 async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authority: Authority) -> None:
