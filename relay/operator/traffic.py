@@ -27,7 +27,8 @@ class Traffic:
 class Step:
     """A minute or an hour that began `at`. Percentiles are None without attempts.
 
-    `backlog` is the largest sampled number of waiting jobs, `dead` that of dead letters.
+    `backlog` is the largest sampled number of waiting jobs, `dead` that of dead letters. Both are 0 unless the step is
+    `sampled`. No sample is stored while no replica runs, or while nothing waits and nothing is sent.
     """
 
     at: datetime
@@ -38,6 +39,7 @@ class Step:
     p50_s: float | None
     p95_s: float | None
     p99_s: float | None
+    sampled: bool = True
 
 
 async def traffic(database: Database, period: str, destination: str | None = None) -> list[Step]:

@@ -58,11 +58,11 @@ def durations(steps: Sequence[Step]) -> Chart:
 
 
 def waiting(steps: Sequence[Step]) -> Chart:
-    """Returns a chart of the backlog and the dead letters in each step."""
+    """Returns a chart of the backlog and the dead letters in each step that has a sample."""
     top = _round_up(max((max(each.backlog, each.dead) for each in steps), default=0))
     numbers: dict[str, Callable[[Step], float | None]] = {
-        "backlog": lambda each: each.backlog,
-        "dead": lambda each: each.dead,
+        "backlog": lambda each: each.backlog if each.sampled else None,
+        "dead": lambda each: each.dead if each.sampled else None,
     }
     return Chart(top, lines={name: _lines(steps, value, top) for name, value in numbers.items()})
 

@@ -14,6 +14,7 @@ from relay.operator.status import status
 from relay.operator.traffic import traffic
 from relay.rules.census import Census, line
 from relay.telemetry.tally import Tally
+from relay.web.admin import chart
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, job
 from tests.integration.tenants.outage import LINE, many_fail, outage
@@ -125,3 +126,16 @@ async def test_the_counts_stop_early_and_skip_a_destination_named_like_an_endpoi
     )
     assert line(whole.into(Census)) == LINE
     assert (cut.total, cut.more, cut.pending, cut.waiting_more) == (2, True, 2, True)
+
+
+async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: Scope, connection: Connection) -> None:
+    await sampler(acme, Tally([])).step()
+    await connection.execute("UPDATE outbox.sample SET taken_at = now() - interval '1 min'")
+    # Five jobs waited; no replica ran; none waited; and a replica has added its attempts before the next sample.
+    await connection.execute(
+        "INSERT INTO outbox.traffic (step, at, destination, delivered, backlog)"
+        " SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', 'ep.*', 1, backlog"
+        " FROM (VALUES (4, 5), (2, 0), (0, 0)) AS v (ago, backlog)"
+    )
+    lines = chart.waiting(await traffic(acme.database, "1h")).lines["backlog"]
+    assert [re.findall(r",(\S+)", points) for points in lines] == [["0.0"] * 2, ["120.0"] * 2]

@@ -101,7 +101,8 @@ async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: C
 def test_traffic_is_read_by_its_index(migrated: str, statement: str, parameters: dict[str, object]) -> None:
     with closing(Planner(migrated)) as planner, planner.knowing("analysed"):
         plan = planner.explain(statement, parameters, "generic")
-    assert (scanned(plan), "traffic_pkey" in indexes(plan)) == (set(), True)
+    # The table sample has one row.
+    assert (scanned(plan) - {"sample"}, "traffic_pkey" in indexes(plan)) == (set(), True)
 
 
 @pytest.mark.parametrize(("share", "low", "high"), [(0.5, 0.01, 0.025), (0.95, 2.5, 5.0)])
