@@ -1,0 +1,29 @@
+-- Makes the planned probes of these endpoints due for an operator, as endpoint_probe_now.sql does for a tenant, and
+-- records the operations. Returns the endpoints that keep their planned probe because their row is locked.
+--
+-- locks   the rows, SKIP LOCKED: an application may hold one for long. The transaction holds no job.
+-- index   endpoint_pkey.
+WITH planned AS MATERIALIZED (
+    SELECT e.name
+      FROM outbox.endpoint e
+     WHERE e.name = ANY (%(names)s::text[]) AND (e.probe_at > now()) IS TRUE
+),
+locked AS MATERIALIZED (
+    SELECT e.name
+      FROM outbox.endpoint e
+     WHERE e.name = ANY (ARRAY(SELECT p.name FROM planned p))
+       FOR UPDATE SKIP LOCKED
+),
+moved AS (
+    UPDATE outbox.endpoint e
+       SET probe_at = NULL, changed = true
+     WHERE e.name = ANY (ARRAY(SELECT l.name FROM locked l))
+    RETURNING e.name, e.tenant
+),
+recorded AS (
+    INSERT INTO outbox.operation (actor, verb, destination, detail)
+    SELECT %(actor)s::text, 'endpoint retry', m.name,
+           jsonb_strip_nulls(jsonb_build_object('tenant', m.tenant, 'why', %(why)s::text))
+      FROM moved m
+)
+SELECT p.name FROM planned p WHERE p.name NOT IN (SELECT l.name FROM locked l)
