@@ -20,6 +20,7 @@ from relay.cli.options import (
     tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.model.discard import REVOCABLE_REASONS
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.selection import Selection
 
@@ -83,7 +84,9 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
 
 @dead.command()
 @all_of(*_CHANGE_OPTIONS)
-@discard_reason_option("Jobs that this rule has discarded, instead of dead letters. Reads the whole table.")
+@discard_reason_option(
+    REVOCABLE_REASONS, "Jobs that this rule has discarded, instead of dead letters. Reads the whole table."
+)
 @click.option("--force", is_flag=True, help="Also redrive jobs that later jobs of their entity may have overtaken.")
 @json_option
 @async_command

@@ -21,6 +21,7 @@ from relay.cli.options import (
     tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database, remark
+from relay.model.discard import ALL_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.erasure import Erasure
@@ -69,7 +70,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
 @job.command(name="list")
 @click.option("--status", type=click.Choice(STATUS_FILTERS), help="Only in this status; waiting is pending or blocked.")
 @all_of(tenant_option, *filter_options("Inserted"), error_option)
-@discard_reason_option("Only if this rule has discarded it.")
+@discard_reason_option(ALL_REASONS, "Only if it was discarded for this reason.")
 @click.option("--idempotency-key", "key", metavar="KEY", help="Only with this idempotency key.")
 @click.option(
     "--payload",
@@ -139,8 +140,8 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
     """Make jobs due now that wait for a retry, for example after their receiver was repaired.
 
     Each keeps its place in its entity's order, its key and the attempts that it has used. `relay resume --now` ends the
-    wait of an open circuit breaker, and `relay endpoint retry` that of a failing endpoint. For dead letters, see
-    `relay dead redrive`.
+    wait of an open circuit breaker. A failing endpoint gets its next probe at once, also if the selected jobs are due
+    and wait only for that. For dead letters, see `relay dead redrive`.
 
     \b
     Example: relay job retry --destination billing --dry-run

@@ -12,7 +12,7 @@ from relay.cli.runner import actor
 from relay.config import load
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID
-from relay.model.discard import REVOCABLE_REASONS
+from relay.model.discard import DiscardReason
 from relay.text.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
@@ -82,9 +82,9 @@ why_option = click.option("--why", metavar="TEXT", help="The reason, recorded by
 json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 
 
-def discard_reason_option(effect: str) -> Option:
+def discard_reason_option(reasons: tuple[DiscardReason, ...], effect: str) -> Option:
     """The option --discard-reason; `effect` is its help."""
-    return click.option("--discard-reason", type=click.Choice(REVOCABLE_REASONS), help=effect)
+    return click.option("--discard-reason", type=click.Choice(reasons), help=effect)
 
 
 def since_option(event: str) -> Option:

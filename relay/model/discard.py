@@ -7,8 +7,10 @@ RuleReason = Literal["expired", "superseded", "filtered"]
 #: The reasons of the rules, and those that only the jobs of tenants can have.
 DiscardReason = RuleReason | Literal["no subscriber", "endpoint deleted", "forbidden"]
 DISCARD_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
-#: The reasons by which jobs can be selected: those of the jobs that a redrive can send after all.
+#: The reasons of the jobs that a redrive can send after all.
 REVOCABLE_REASONS: tuple[DiscardReason, ...] = (*DISCARD_REASONS, "forbidden")
+#: The reasons by which jobs can be listed.
+ALL_REASONS: tuple[DiscardReason, ...] = (*REVOCABLE_REASONS, "no subscriber", "endpoint deleted")
 
 
 class LaneJob(NamedTuple):

@@ -1,7 +1,10 @@
-"""What a text in the Find box can mean: a job's id, an idempotency key, a tenant or an entity key."""
+"""What a text in the Find box can mean: a job's id, an idempotency key, a tenant, an entity key or an endpoint."""
 
+import contextlib
 from typing import NamedTuple
 
+from relay.errors import NotFoundError
+from relay.operator.endpoints.scope import is_name
 from relay.web.admin.links import jobs_path
 from relay.web.admin.service import AdminService
 
@@ -21,6 +24,7 @@ async def meanings(service: AdminService, sought: str) -> list[Meaning]:
         "idempotency key": None if by_id else await _by_key(service, sought),
         "tenant": await _by_filter(service, tenant=sought),
         "entity key": await _by_filter(service, entity=sought),
+        "endpoint": await _by_endpoint(service, sought),
     }
     return [Meaning(kind, path) for kind, path in paths.items() if path]
 
@@ -35,6 +39,17 @@ async def _by_key(service: AdminService, key: str) -> str | None:
     if len(found) == 1:
         return f"/jobs/{found[0].id}"
     return jobs_path(key=key) if found else None
+
+
+async def _by_endpoint(service: AdminService, name: str) -> str | None:
+    """A deleted endpoint has no page, but may still have jobs."""
+    if not is_name(name):
+        return None
+    if service.has_endpoints:
+        with contextlib.suppress(NotFoundError):
+            await service.tenants.owner(name)
+            return f"/endpoints/{name}"
+    return await _by_filter(service, destination=name)
 
 
 async def _by_filter(service: AdminService, **filters: str) -> str | None:

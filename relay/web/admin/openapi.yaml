@@ -44,7 +44,7 @@ paths:
       summary: What all replicas delivered over time
       description: >-
         The minutes or hours, oldest first; the last one has just begun. `failed` includes attempts that were retried.
-        The samples of `backlog` and `dead` have limits.
+        The samples of `backlog` and `dead` have limits. Both are 0 in a step that is not `sampled`.
       parameters:
         - &destination {name: destination, in: query, description: Only for this destination., schema: {type: string}}
         - name: period
@@ -161,8 +161,8 @@ paths:
           schema: {type: string}
         - name: discard_reason
           in: query
-          description: Only jobs that this rule has discarded.
-          schema: {enum: [expired, superseded, filtered, forbidden]}
+          description: Only jobs that were discarded for this reason.
+          schema: {enum: [expired, superseded, filtered, forbidden, no subscriber, endpoint deleted]}
         - name: due
           in: query
           description: Only pending jobs whose time has come (`now`), or that wait for a retry or their `run_at` (`later`).

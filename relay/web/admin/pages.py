@@ -7,7 +7,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.discard import REVOCABLE_REASONS
+from relay.model.discard import ALL_REASONS, REVOCABLE_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.dead_letters import leaves_out_endpoints
 from relay.operator.endpoints.scope import is_name
@@ -131,7 +131,8 @@ class OutboxPages(Pages):
             counts=await self._service.job_counts(shared),
             shared=shared,
             names=await self._service.destination_names(),
-            discard_reasons=REVOCABLE_REASONS,
+            discard_reasons=ALL_REASONS,
+            revocable=REVOCABLE_REASONS,
             query=urlencode(filters),
         )
 

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from starlette.exceptions import HTTPException
 
 from relay.model.delivery import LARGEST_ID
-from relay.model.discard import REVOCABLE_REASONS
+from relay.model.discard import ALL_REASONS
 from relay.operator.dead_letters import Position
 from relay.operator.listing import parse_cursor
 from relay.operator.selection import IndexPosition, Selection
@@ -62,7 +62,7 @@ def selection(filters: Mapping[str, str]) -> Selection:
         since=since,
         until=until,
         error=filters.get("error"),
-        discard_reason=chosen(filters, "discard_reason", REVOCABLE_REASONS),
+        discard_reason=chosen(filters, "discard_reason", ALL_REASONS),
     )
 
 

@@ -26,6 +26,7 @@ class Templating:
     def __init__(self, access: Access, here: str, base: str, *, has_endpoints: bool = False) -> None:
         self._access = access
         self._templates = environment("relay.web.admin")
+        self._templates.tests["endpoint"] = is_endpoint
         self._templates.globals.update(
             base=base,
             here=here,

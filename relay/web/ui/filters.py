@@ -12,6 +12,7 @@ _MISSING = "–"
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 # The clocks of the database and of this process may differ by a few seconds.
 _JUST_NOW_S = 5
+_LONGEST_PART = 30
 
 
 def instant(at: datetime | None) -> str:
@@ -55,6 +56,11 @@ def count(number: int | None, cap: int | None = None) -> str:
     return f"{number:,}+" if cap is not None and number >= cap else f"{number:,}"
 
 
+def abridged(key: str) -> str:
+    """Returns a key without the middle of each long part between slashes, such as a UUID."""
+    return "/".join(part if len(part) <= _LONGEST_PART else f"{part[:6]}…{part[-4:]}" for part in key.split("/"))
+
+
 FILTERS: dict[str, Callable[..., str]] = {
     "instant": instant,
     "absolute": absolute,
@@ -62,4 +68,5 @@ FILTERS: dict[str, Callable[..., str]] = {
     "duration": duration,
     "count": count,
     "counted": counted,
+    "abridged": abridged,
 }

@@ -1,13 +1,14 @@
 """`make browser`: support answers "acme did not get order 42", and knows only the customer."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 from playwright.async_api import Page, expect
 
 from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
-from tests.integration.tenants.conftest import DEAD, DONE, acme, added, database, failed, globex, job, rows
+from tests.integration.tenants.conftest import BACKING_OFF, DEAD, DONE, acme, added, database, failed, globex, job, rows
 from tests.integration.tenants.policy import POLICY
 from tests.integration.web.site import Site, site
 from tests.release.browser.axe import violations
@@ -28,6 +29,16 @@ BROKEN_WORDS = """[...document.querySelectorAll("[data-label=Topic] div")]
         return range.getClientRects().length > 1;
     })
     .map((node) => node.textContent)"""
+LINES = "(element) => new Set([...element.getClientRects()].map((box) => box.top)).size"
+# The runs of letters in an element that take more than one line.
+BREAKS_IN_WORDS = """(element) => [...element.childNodes].flatMap((node) => [...node.textContent.matchAll(/[a-z]+/gi)]
+    .filter((word) => {
+        const range = document.createRange();
+        range.setStart(node, word.index);
+        range.setEnd(node, word.index + word[0].length);
+        return range.getClientRects().length > 1;
+    })
+    .map((word) => word[0]))"""
 
 
 @pytest.fixture
@@ -102,3 +113,23 @@ async def test_the_lists_fit_their_window_and_break_no_word(
             assert (path, await page.evaluate(OVERHANG), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
             if configured and not phone:
                 assert (path, await violations(page, rules)) == (path, [])
+
+
+async def test_a_uuid_and_a_long_entity_key_take_few_lines(window: Open, acme: Scope, connection: Connection) -> None:
+    tenant = "0b9f6c1e-7a52-4c0e-9d57-3f1b2a6c8e44"
+    entity_key = f"{tenant}/subscription-{tenant}"
+    await added(replace(acme, tenant=tenant), "https://hooks.acme.example/", description="Warehouse in Rotterdam")
+    topic = {"topic": "'subscription.payment_method.updated'"}
+    for state in (BACKING_OFF, DEAD):
+        await failed(connection, await job(connection, tenant, state | topic, entity_key=entity_key))
+    await connection.execute("UPDATE outbox.attempt SET detail = 'TLS handshake failed: WRONG_VERSION_NUMBER'")
+    async with window() as page:
+        await page.set_viewport_size({"width": 1200, "height": 800})
+        for path in ("jobs", "jobs?status=dead", f"dead?tenant={tenant}"):
+            await page.goto(f"/admin/{path}")
+            assert (path, await page.evaluate(OVERHANG), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
+            for label, whole, lines in (("Tenant", tenant, 1), ("Entity", entity_key, 2)):
+                link = page.locator(f"[data-label={label}] a").first
+                assert await link.evaluate(LINES) <= lines
+                await expect(link).to_have_attribute("title", whole)
+            assert await page.locator("[data-label=Error] div").first.evaluate(BREAKS_IN_WORDS) == []
