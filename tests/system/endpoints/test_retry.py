@@ -83,3 +83,19 @@ async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(insta
 
     await ends(connection, refused, "done")
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 1
+
+
+async def test_an_operators_retry_of_jobs_ends_a_retry_after(installation, connection, receiver):
+    await enable(installation, SLOW)
+    await add(connection, "acme", receiver.url())
+    refused = await insert(connection, "acme")
+    receiver.answer = GO_AWAY
+    await installation.start()
+    await until(connection, WAITS, refused)
+    later = await insert(connection, "acme", 1)
+    receiver.answer = accept
+
+    assert (await installation.command("job", "retry", "--tenant", "acme", "--yes")).code == 0
+
+    for job in (refused, later):
+        await ends(connection, job, "done")
