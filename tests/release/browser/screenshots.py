@@ -4,6 +4,7 @@ from pathlib import Path
 
 from playwright.async_api import Page
 
+from tests.conftest import Connection
 from tests.integration.web.seed import Seeded
 from tests.release.browser.conftest import Open
 
@@ -15,7 +16,10 @@ async def _keep(page: Page, name: str) -> None:
     await page.screenshot(path=IMAGES / f"{name}.png")
 
 
-async def test_the_overview_in_the_light_scheme(window: Open) -> None:
+async def test_the_overview_in_the_light_scheme(window: Open, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges) VALUES (true, now(), '', '[]')"
+    )
     async with window() as page:
         await page.goto("/admin/")
         await page.set_viewport_size({"width": 1280, "height": 1250})
