@@ -50,7 +50,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
             destinations=process.destinations,
             local=local,
             viewer_payloads=web.viewer_payloads,
-            endpoints=settings.resolved_endpoints(),
+            endpoints=process.endpoint_policy,
             portal=settings.resolved_portal(),
         )
         yield routes(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)

@@ -1,26 +1,24 @@
 """The version, its schema, and the pages that name them."""
 
 import re
-from pathlib import Path
 
 from relay import __version__
 from relay.database.schema.migration import migrations
-
-ROOT = Path(__file__).parents[3]
+from tests.support.pages import text
 
 
 def test_the_changelog_begins_with_this_version_and_its_schema() -> None:
-    newest = re.search(r"^## (\S+) \(\d{4}-\d\d-\d\d\)\n\nSchema (\d+)\.", (ROOT / "CHANGELOG.md").read_text(), re.M)
+    newest = re.search(r"^## (\S+) \(\d{4}-\d\d-\d\d\)\n\nSchema (\d+)\.", text("CHANGELOG.md"), re.M)
     assert newest.groups() == (__version__, str(len(migrations()))), "a migration needs a new minor version"
 
 
 def test_the_page_on_upgrades_has_a_row_for_every_schema() -> None:
-    page = (ROOT / "docs/deploy/upgrading.md").read_text()
+    page = text("docs/deploy/upgrading.md")
     rows = re.findall(r"^\| (?:(\d+|up) to )?(\d+) \|", page, re.M)
     covered = [n for first, last in rows for n in range(1 if first == "up" else int(first or last), int(last) + 1)]
     assert sorted(covered) == list(range(1, len(migrations()) + 1))
 
 
 def test_the_page_on_kubernetes_builds_the_image_that_the_chart_asks_for() -> None:
-    page = (ROOT / "docs/deploy/kubernetes.md").read_text()
+    page = text("docs/deploy/kubernetes.md")
     assert set(re.findall(r"(?:VERSION=|outbox-relay:|targetRevision: )(\d[\d.]+)", page)) == {__version__}

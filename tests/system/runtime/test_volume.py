@@ -40,6 +40,8 @@ async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Instal
         port = int(await sink.stdout.readline())
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/", "max_in_flight": 128}})
         replicas = await installation.start_two()
+        # A replica that sees another one hashes its configuration once, which takes 16 MiB for a moment.
+        await until(connection, "SELECT count(fingerprint) = 2 FROM outbox.replica")
         await connection.execute(
             "INSERT INTO outbox.job (topic, destination, payload)"
             " SELECT 't', 'shop', to_json(n) FROM generate_series(1, %s) n",
