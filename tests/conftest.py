@@ -8,7 +8,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import count
 from pathlib import Path
 
@@ -187,3 +187,11 @@ def _numbers() -> Iterator[int]:
 def new_database(postgres: Postgres, _numbers: Iterator[int]) -> str:
     """The DSN of a database of this test's own, empty and not migrated."""
     return postgres.create_database(f"new_{next(_numbers)}")
+
+
+@pytest.fixture
+def several(postgres: Postgres, template: str, _numbers: Iterator[int]) -> Callable[..., dict[str, str]]:
+    """Creates a migrated database of this test's own for each name that it is given; returns their DSNs by name."""
+    return lambda *names: {
+        name: postgres.create_database(f"{name}_{next(_numbers)}", template=template) for name in names
+    }

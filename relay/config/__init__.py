@@ -95,15 +95,26 @@ def _read(content: Mapping[str, Any], origin: Origin, environ: Mapping[str, str]
 
 
 def _validated(raw: dict[str, Any], origin: Origin) -> Settings:
+    problems = _no_database(raw)
     try:
-        return Settings(**raw).read_from(origin)
+        settings = Settings(**raw).read_from(origin)
     except ValidationError as error:
-        problems = list(problems_of(error, Settings))
+        problems += problems_of(error, Settings)
+    if not problems:
+        return settings
     invalid = {problem.destination for problem in problems}
     if None in invalid:
         raise origin.error(problems)
     valid = {name: each for name, each in raw["destinations"].items() if name not in invalid}
     return Settings(**{**raw, "destinations": valid}).read_from(origin).without(problems)
+
+
+def _no_database(raw: Mapping[str, Any]) -> list[KeyProblem]:
+    one, several = raw.get("database") or {}, raw.get("databases") or {}
+    if not (isinstance(one, dict) and isinstance(several, dict)) or one.get("dsn") is not None or any(several.values()):
+        return []
+    text = "not set: set RELAY_DATABASE_DSN, or this key to text, {env: NAME} or {file: PATH}"
+    return [KeyProblem(("database", "dsn"), text)]
 
 
 def _unreadable(settings: Settings) -> list[KeyProblem]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from relay.config import databases
 from relay.config.destinations import Defaults, DestinationSettings, Retry
 from relay.config.dsn import holds_secret
 from relay.config.endpoints import EndpointSignature, EndpointsSection
@@ -30,8 +31,11 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
         if settings.database.password and dsn and holds_secret(dsn.get_secret_value()):
             text = "{other} contains a password too; remove one of the two"
             yield KeyProblem(("database", "password"), text, ("database", key))
+    yield from databases.problems(settings.database, settings.databases)
     for path, each in _webhooks(settings):
         yield from _inheritable(each, path)
+        if settings.databases.is_present:
+            yield from _totals(each, path)
         yield from _deadline(each.deadline_s, (*path, "deadline_s"), replica)
     if settings.endpoints.is_present:
         yield from _endpoints(settings.endpoints)
@@ -56,6 +60,13 @@ def _deadline(deadline_s: float, path: KeyPath, replica: ReplicaSection) -> Iter
         if deadline_s + margin_s >= limit_s:
             text = f"{deadline_s:g} s + {margin_s} s must be less than {{other}}, {limit_s:g} s"
             yield KeyProblem(path, text, ("replica", key))
+
+
+def _totals(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
+    for key in ("max_in_flight", "rate_per_s"):
+        if getattr(each, f"{key}_total") is not None:
+            text = f"is counted in one database, so it cannot be used with {{other}}; set {key} for each replica"
+            yield KeyProblem((*path, f"{key}_total"), text, ("databases",))
 
 
 def _retry(retry: Retry, path: KeyPath) -> Iterator[KeyProblem]:

@@ -36,10 +36,10 @@ def dsn_fault(text: str) -> str | None:
     return _ADVICE if parts is None or _cut_short(text) or not _plausible(parts) else None
 
 
-def current_dsn(dsn: Secret, password: Secret | None) -> str:
+def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str] | None = None) -> str:
     """Return the connection string with the password, both as their files contain them now.
 
-    Raises ConfigError if one of them cannot be used.
+    The parameters in `address` replace its own. Raises ConfigError if one of them cannot be used.
     """
     texts = []
     for secret in (dsn, password):
@@ -49,7 +49,12 @@ def current_dsn(dsn: Secret, password: Secret | None) -> str:
         texts.append(now.get_secret_value() if now else "")
     if fault := dsn_fault(texts[0]):
         raise ConfigError(f"database.dsn: {fault}")
-    return make_conninfo(texts[0], password=texts[1]) if password else texts[0]
+    replaced = dict(address or {})
+    if "host" in replaced:
+        replaced["hostaddr"] = ""  # libpq would connect there, whatever the host is
+    if password:
+        replaced["password"] = texts[1]
+    return make_conninfo(texts[0], **replaced) if replaced else texts[0]
 
 
 def holds_secret(text: str) -> bool:

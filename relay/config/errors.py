@@ -33,6 +33,10 @@ _SECRET_KEYS = {
     "dsn",
     "listen_dsn",
     "password",
+    "base_dsn",
+    "base_listen_dsn",
+    "base_password",
+    "query",
     "url",
     "secrets",
     "signatures",
@@ -124,8 +128,6 @@ def _sentence(path: KeyPath, found: Mapping[str, Any], tree: type[BaseModel]) ->
     if kind == "extra_forbidden":
         return _unknown(path, tree)
     if kind == "missing":
-        if path == ("database", "dsn"):
-            return "not set: set RELAY_DATABASE_DSN, or this key to text, {env: NAME} or {file: PATH}"
         return "not set, and there is no default"
     if kind == "value_error":
         text = str(context["error"])
@@ -163,7 +165,9 @@ def _keys_at(path: Sequence[str | int], tree: type[BaseModel]) -> list[str]:
 
 
 def _showable(path: KeyPath, value: object) -> bool:
-    if not _SECRET_KEYS.isdisjoint(path) or not isinstance(value, str | int | float):
+    # A connection string may stand where the mapping of a named database belongs.
+    is_database = path[:1] == ("databases",) and "=" in str(value)
+    if is_database or not _SECRET_KEYS.isdisjoint(path) or not isinstance(value, str | int | float):
         return False
     text = str(value)
     # A secret that was written below the wrong key is still a secret.

@@ -33,7 +33,8 @@ _VARIABLES: dict[str, Kind] = {
 def database_file_faults(settings: Settings, environ: Mapping[str, str] = os.environ) -> list[str]:
     """Return a sentence for each certificate, key, password file or service file that libpq cannot read completely."""
     faults = []
-    for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn)):
+    several = (dsn for _, dsn, _, _ in settings.databases.connections())
+    for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn, *several)):
         given = parameters(dsn.get_secret_value()) or {}
         for key, (variable, default, kind) in _LIBPQ.items():
             file = given.get(key) or environ.get(variable) or f"{environ.get('HOME', '')}/{default}"

@@ -5,11 +5,13 @@ docs/reference/configuration.md.
 """
 
 import socket
-from typing import Annotated, Any, Literal
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
 from relay.config.dsn import current_dsn
+from relay.config.secrets import Secret
 from relay.config.value_types import (
     Dsn,
     HeaderName,
@@ -21,6 +23,7 @@ from relay.config.value_types import (
     Token,
     matching,
 )
+from relay.errors import ConfigError
 
 
 class Section(BaseModel):
@@ -36,12 +39,12 @@ class Section(BaseModel):
 
 
 class DatabaseSection(Section):
-    """The PostgreSQL database that contains the `outbox` schema."""
+    """The PostgreSQL database that contains the `outbox` schema. With `databases`, what all of them have in common."""
 
-    dsn: Dsn
+    dsn: Dsn | None = None
     """Connection string for libpq. A password is accepted only by reference or from the environment. Percent-encode
     (`%XX`) each character of the password that is not a letter or digit, or leave the password out and set
-    `password`. A file is read again for each new connection."""
+    `password`. A file is read again for each new connection. Required, unless `databases` is set."""
     password: Reference | None = None
     """Password for `dsn` and `listen_dsn`, not encoded. A file is read again for each new connection, so a rotated
     password or a cloud provider's token needs no restart."""
@@ -57,14 +60,37 @@ class DatabaseSection(Section):
     """How long a connection is used, less a random share of up to a tenth."""
     statement_timeout_s: Seconds = 30.0
     """Time limit for each SQL statement of the relay."""
+    _name: str = PrivateAttr(default="")
+    _address: Mapping[str, str] = PrivateAttr(default={})
+
+    @property
+    def name(self) -> str:
+        """The name that the section `databases` gives to this database; empty for a single database."""
+        return self._name
+
+    @property
+    def place(self) -> object:
+        """Equal for two sections that open their connections alike. A file counts by its name, as it is read again."""
+        secrets = (self.dsn, self.password, self.listen_dsn)
+        return [each and (each.file or each) for each in secrets], self._address
+
+    def of(self, name: str, address: Mapping[str, str]) -> Self:
+        """Make this the section of one of several databases; `address` replaces parameters of libpq."""
+        self._name, self._address = name, address
+        return self
 
     def current_dsn(self) -> str:
         """Return `dsn` with the password, as their files contain them now. Raises ConfigError."""
-        return current_dsn(self.dsn, self.password)
+        return self._current(self.dsn)
 
     def current_listen_dsn(self) -> str:
         """Return the same for the connection that listens."""
-        return current_dsn(self.listen_dsn or self.dsn, self.password)
+        return self._current(self.listen_dsn or self.dsn)
+
+    def _current(self, dsn: Secret | None) -> str:
+        if dsn is None:
+            raise ConfigError("the configuration has several databases; choose one with --database")
+        return current_dsn(dsn, self.password, self._address)
 
 
 class ReplicaSection(Section):

@@ -7,6 +7,7 @@ from typing import Any, Self
 from pydantic import Field, PrivateAttr, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
+from relay.config.databases import DatabasesSection
 from relay.config.destinations import Defaults, DestinationSettings
 from relay.config.endpoints import EndpointsSection
 from relay.config.errors import KeyProblem, Origin
@@ -40,6 +41,7 @@ class Settings(BaseSettings):
     )
 
     database: DatabaseSection
+    databases: DatabasesSection = DatabasesSection()
     replica: ReplicaSection = Field(default_factory=ReplicaSection)
     retention: RetentionSection = RetentionSection()
     registry: RegistrySection = RegistrySection()
@@ -80,6 +82,10 @@ class Settings(BaseSettings):
         """Set where these settings were read from, and the problems of the destinations that are left out."""
         self._origin, self._broken, self._files = origin, broken, None
         return self
+
+    def on(self, database: DatabaseSection) -> Self:
+        """Return these settings for a command that works on one of several databases."""
+        return self.model_copy(update={"database": database})
 
     @property
     def origin(self) -> Origin:

@@ -41,7 +41,8 @@ def warnings(settings: Settings) -> list[str]:
 
 def _doubtful_secrets(settings: Settings) -> Iterator[str]:
     """Any text is a valid password or key of an HMAC, so only the other side can tell that it is the wrong one."""
-    places = [settings.database.password, *((each.signatures, each.auth) for each in settings.destinations.values())]
+    passwords = (settings.database.password, *(password for *_, password in settings.databases.connections()))
+    places = [passwords, *((each.signatures, each.auth) for each in settings.destinations.values())]
     for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(places))}.items():
         text, name = secret.get_secret_value(), escaped(source)
         if secret.had_bom:

@@ -16,6 +16,8 @@ LARGEST_ID = 2**63 - 1
 JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded", "unrouted"]
 # Identifies one claim of one job: (id, claims, locked_by). Unique even if a crash of the database loses a claim.
 Token = tuple[int, int, str]
+# Identifies one job: (id, idempotency_key, database).
+Key = tuple[int, str, str]
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
@@ -50,6 +52,7 @@ class Job:
     `due_s` is when it was first due, on this process's monotonic clock. It is the job's age according to the database,
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
+    `database` is the name of its database, and empty if there is a single one.
     """
 
     id: int
@@ -73,16 +76,17 @@ class Job:
     revived: bool = False
     tenant: str | None = None
     endpoint_version: int | None = None
+    database: str = ""
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
-    key: tuple[int, str] = field(init=False, repr=False, compare=False)
+    key: Key = field(init=False, repr=False, compare=False)
     #: Whether it was tried before. An attempt that was released, or made before a redrive, does not count.
     is_retry: bool = field(init=False, repr=False, compare=False)
 
     def __post_init__(self: Any) -> None:
         self.token = self.id, self.claims, self.locked_by
-        self.key = self.id, self.idempotency_key
+        self.key = self.id, self.idempotency_key, self.database
         self.is_retry = self.attempts > 1
 
 

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 
 from relay.model.claim import Capacity, Limit
-from relay.model.delivery import AttemptResult, Failure, Job, Token
+from relay.model.delivery import AttemptResult, Failure, Job, Key, Token
 from relay.model.destination import Destination
 from relay.rules.fair_slots import Account
 from relay.rules.flow_control import SHORTAGE_S, FlowControl
@@ -44,7 +44,7 @@ class DestinationQueue:
         self.short_of_slots = False
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
-        self.open_requests: dict[tuple[int, str], Job | None] = {}
+        self.open_requests: dict[Key, Job | None] = {}
         self.waiting: deque[Job] = deque()
         self.waiting_retries = 0
         #: The jobs of which it is not known yet whether a later one supersedes them. They count as waiting.

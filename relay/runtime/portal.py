@@ -45,7 +45,7 @@ async def served(settings: Settings, *, host: str, port: int) -> AsyncIterator[N
         raise ConfigError("portal: needs portal.url and the section endpoints")
     Keyring(endpoints.keys)  # names the extra if it is not installed
     request_s = _REQUEST_S + endpoints.template.deadline_s
-    async with open_pool(settings, "relay portal", on_event_lost=_report_lost_event) as database:
+    async with open_pool(settings.database, "relay portal", on_event_lost=_report_lost_event) as database:
         portal = Portal(database, policy, endpoints)
         async with serve_portal(
             portal.application, host=host, port=port, connections=_CONNECTIONS, request_s=request_s

@@ -10,6 +10,7 @@ from relay.config import Settings
 from relay.config.sections import RetentionSection
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from relay.operator.databases import Directory
 from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
@@ -29,6 +30,8 @@ class Process:
         self.connection_name = f"relay {self.locked_by[-_NAME_BYTES:]}"
         #: A reload replaces them, so a part copies only values of the sections that need a restart.
         self.settings = settings
+        #: The databases that the settings name and list.
+        self.directory = Directory(lambda: self.settings)
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
         self.senders = senders

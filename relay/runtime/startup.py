@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from relay.config import Settings
+from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import UNAVAILABLE, raise_if_cancelled
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import compare
@@ -48,14 +49,19 @@ async def usable_schema(settings: Settings) -> Comparison:
 
 
 def open_pool(
-    settings: Settings, name: str, *, on_event_lost: Callable[[str], None], pool_size: int | None = None
+    database: DatabaseSection,
+    name: str,
+    *,
+    on_event_lost: Callable[[str], None],
+    pool_size: int | None = None,
+    stays_connected: bool = True,
 ) -> Database:
-    """Returns a pool that connects when its context is entered."""
-    database = settings.database
+    """Returns a pool that connects when its context is entered, or, without `stays_connected`, when it is used."""
     return Database(
         database.current_dsn,
         name=name,
         pool_size=pool_size or database.pool_size,
+        stays_connected=stays_connected,
         prepared_statements=database.prepared_statements,
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,

@@ -41,7 +41,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
 
     local = LocalState(process.tally, replica.sources().slots)
     async with (
-        open_pool(settings, "relay web", on_event_lost=process.report_lost_event, pool_size=2) as database,
+        open_pool(settings.database, "relay web", on_event_lost=process.report_lost_event, pool_size=2) as database,
         local.recording(),
     ):
         service = AdminService(

@@ -1,5 +1,6 @@
 """Writes events to standard error, one line each: JSON for machines, or text for a terminal."""
 
+import contextvars
 import datetime as dt
 import json
 import logging
@@ -13,6 +14,9 @@ from relay.text.escaping import escaped, printable_json
 
 LogFormat = Literal["auto", "json", "text"]
 
+#: The database for which the current task works, if there are several. Each event names it, unless it has that field.
+DATABASE = contextvars.ContextVar("database", default="")
+
 _LOG = logging.getLogger("relay")
 _USERINFO = re.compile(r"//[^/@\s]*@")
 _QUERY = re.compile(r"\?[^\s'\")>]+")
@@ -25,6 +29,7 @@ def event(level: int, name: str, *, fault: BaseException | None = None, **fields
     """
     if _LOG.isEnabledFor(level):
         trace = (type(fault), fault, fault.__traceback__) if fault is not None else None
+        fields = {"database": None, **fields} | {"database": fields.get("database", DATABASE.get()) or None}
         known = {key: value for key, value in fields.items() if value is not None}
         _LOG.log(level, name, extra={"fields": known}, exc_info=trace)
 

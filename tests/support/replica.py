@@ -115,7 +115,7 @@ class Installation:
     def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
         """Writes the configuration. Retries come soon and timeouts late, unless `groups` says otherwise."""
         usual: dict[str, dict[str, object]] = {
-            "database": {"dsn": self.dsn},
+            "database": {} if "databases" in groups else {"dsn": self.dsn},
             "replica": {"lease_s": 90, "drain_s": 80, "termination_grace_s": 90, "poll_s": 0.5},
             "retention": {"sweep_s": 0.5},
             "defaults": {"deadline_s": 60, "retry": {"base_s": 0.05, "factor": 2, "cap_s": 1}},

@@ -64,6 +64,7 @@ class Database:
         *,
         name: str,
         pool_size: int = 4,
+        stays_connected: bool = True,
         prepared_statements: bool = True,
         connect_timeout_s: float = 5.0,
         connection_max_age_s: float = 3_600.0,
@@ -75,7 +76,7 @@ class Database:
         self._transaction_timeout_s = statement_timeout_s + _REPLY_MARGIN_S
         self._pool = AsyncConnectionPool(
             connection_class=Connection,
-            min_size=1,
+            min_size=1 if stays_connected else 0,
             max_size=pool_size,
             open=False,
             timeout=connect_timeout_s,

@@ -34,7 +34,7 @@ class Outbox:
     def __init__(self, process: Process) -> None:
         settings, name = process.settings, process.connection_name
         self._process = process
-        self.database = open_pool(settings, name, on_event_lost=process.report_lost_event)
+        self.database = open_pool(settings.database, name, on_event_lost=process.report_lost_event)
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
         self.loops = Loops(process.rng)

@@ -1,0 +1,93 @@
+"""Which databases the configuration has: the single one, or those that it names and lists."""
+
+from collections.abc import Callable, Mapping
+
+from relay.config import Settings, databases
+from relay.config.sections import DatabaseSection
+from relay.database.connection.faults import ERRORS, raise_if_cancelled
+from relay.database.connection.listing import read_list
+from relay.database.connection.pool import Database
+from relay.errors import NotFoundError
+from relay.rules.database_list import MOST_ROWS, Checked, Listed, checked, list_fault
+
+_EMPTY = (
+    "the list has become empty, which is more often a mistake than not, so its databases stay in use; "
+    "if that is meant, restart the replicas"
+)
+
+
+class Directory:
+    """The databases as of the last `refresh`. `settings` returns the current ones.
+
+    A list that cannot be read or has become empty changes nothing. Nor does a faulty row: its database stays as it was.
+    """
+
+    def __init__(self, settings: Callable[[], Settings]) -> None:
+        self._settings = settings
+        self._rows: Mapping[str, Listed] = {}
+        #: The settings of each database by name, the named ones first. A single database has the name "". The mapping
+        #: is replaced and never changed, so any thread may read it.
+        self.members: Mapping[str, DatabaseSection] = self._members()
+        #: Why the last list could not be used; None if it could.
+        self.list_fault: str | None = None
+        #: What is wrong with single rows of the last usable list, by their name. Such a name may be any text.
+        self.row_faults: Mapping[str, str] = {}
+
+    @property
+    def faults(self) -> list[str]:
+        """A sentence for everything that is wrong with the list."""
+        return [f"databases.listed: {each}" for each in (self.list_fault, *self.row_faults.values()) if each]
+
+    def member(self, name: str) -> DatabaseSection:
+        """Returns the settings of one database. Raises NotFoundError."""
+        if found := self.members.get(name):
+            return found
+        why = self.row_faults.get(name) or self.list_fault
+        advice = f"databases.listed: {why}" if why else "`relay status` shows the names"
+        raise NotFoundError(f"no database has the name {name[:70]!r}; {advice}")
+
+    async def refresh(self) -> None:
+        """Reads the named databases from the settings, and runs the query of the listed ones."""
+        if not self._settings().databases.listed.is_present:
+            self._rows, self.list_fault, self.row_faults = {}, None, {}
+        elif isinstance(found := await self._read(), str):
+            self.list_fault = found
+        elif self._rows and not (found.rows or found.faults):
+            self.list_fault = _EMPTY
+        else:
+            kept = {name: self._rows[name] for name in found.faults if name in self._rows}
+            self._rows = {row.name: row for row in found.rows} | kept
+            self.list_fault, self.row_faults = None, found.faults
+        self.members = self._members()
+
+    async def _read(self) -> Checked | str:
+        """Returns the list, or why it cannot be used."""
+        settings = self._settings()
+        section = settings.databases.listed
+        control = databases.control(settings.database, section)
+        timeout_s = 2 * control.connect_timeout_s
+        try:
+            columns, rows = await read_list(
+                control.current_dsn, section.query or "", most=MOST_ROWS + 1, timeout_s=timeout_s
+            )
+        except ERRORS as error:
+            raise_if_cancelled()
+            why = (str(error).strip().splitlines() or [f"no answer within {timeout_s:g} s"])[0]
+            return f"the list cannot be read: {why}"
+        return list_fault(columns, len(rows)) or checked(
+            [dict(zip(columns, row, strict=True)) for row in rows], hosts=section.hosts, named=settings.databases.named
+        )
+
+    def _members(self) -> dict[str, DatabaseSection]:
+        settings = self._settings()
+        if not settings.databases.is_present:
+            return {"": settings.database}
+        named = databases.named(settings.database, settings.databases)
+        rows = [row for row in self._rows.values() if row.name not in named]
+        return named | databases.listed(settings.database, settings.databases.listed, rows)
+
+
+async def identity(database: Database) -> str:
+    """Returns a text that is the same for two names of one database, and differs for all others, copies included."""
+    [[(found,)]] = await database.transact(("identity", {}))
+    return str(found)
