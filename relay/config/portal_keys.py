@@ -4,10 +4,16 @@ import base64
 import hmac
 import secrets
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from nacl.secret import Aead
 
 _RANDOM_BYTES = 24
 _TAG_BYTES = 12
 _NONCE_BYTES = 24
+# Every name is filled up to the longest, so that a token does not reveal its length.
+_NAME_BYTES = 63
 
 
 class PortalKeys:
@@ -20,18 +26,27 @@ class PortalKeys:
         self._forged = CryptoError
         self._signers = [_mac(key, b"outbox-relay portal token") for key in keys]
         self._ciphers = [Aead(_mac(key, b"outbox-relay portal reference")) for key in keys]
+        self._seals = [Aead(_mac(key, b"outbox-relay portal database")) for key in keys]
         self._nonces = _mac(keys[0], b"outbox-relay portal nonce")
 
-    def token(self) -> str:
-        """Return a random token with a tag, by which an invented one is refused without asking the database."""
+    def token(self, database: str = "") -> str:
+        """Return a random token with a tag, by which an invented one is refused without asking the database.
+
+        The token of one of several databases is that database's name, encrypted with a random nonce.
+        """
+        if database:
+            return _text(bytes(self._seals[0].encrypt(database.encode().ljust(_NAME_BYTES))))
         random = secrets.token_bytes(_RANDOM_BYTES)
         return _text(random + _mac(self._signers[0], random)[:_TAG_BYTES])
 
-    def issued(self, token: str) -> bool:
-        """Whether `token` was returned by `token`. Only the database knows whether it is still valid."""
+    def database_of(self, token: str) -> str | None:
+        """Return the name that `token` was given; None for any other text. That database knows whether it is valid."""
         data = _bytes(token)
         random, tag = data[:_RANDOM_BYTES], data[_RANDOM_BYTES:]
-        return any(hmac.compare_digest(_mac(key, random)[:_TAG_BYTES], tag) for key in self._signers)
+        if any(hmac.compare_digest(_mac(key, random)[:_TAG_BYTES], tag) for key in self._signers):
+            return ""
+        name = self._opened(self._seals, data, b"")
+        return None if name is None else name.decode().rstrip()
 
     def hide(self, tenant: str, text: str) -> str:
         """Return `text` encrypted for a URL of this tenant. A job's id would reveal the volume of all tenants."""
@@ -49,9 +64,12 @@ class PortalKeys:
 
     def decrypt(self, context: str, text: str) -> bytes | None:
         """Return the data that `encrypt` was given with this context; None for anything else."""
-        for cipher in self._ciphers:
+        return self._opened(self._ciphers, _bytes(text), context.encode())
+
+    def _opened(self, ciphers: Sequence["Aead"], data: bytes, context: bytes) -> bytes | None:
+        for cipher in ciphers:
             try:
-                return cipher.decrypt(_bytes(text), context.encode())
+                return cipher.decrypt(data, context)
             except (self._forged, ValueError):  # the latter for a text that is shorter than a tag
                 continue
         return None

@@ -58,9 +58,13 @@ class Opening(NamedTuple):
 
 
 class PortalSessions:
-    """Stores the hashes of tokens, so every process with the same database and keys accepts a session."""
+    """Stores the hashes of tokens, so every process with the same database and keys accepts a session.
 
-    def __init__(self, database: Database, policy: PortalPolicy, keys: PortalKeys) -> None:
+    `database` is the name of the database to which `pool` leads, or "" for a single one. Each token carries it.
+    """
+
+    def __init__(self, pool: Database, policy: PortalPolicy, keys: PortalKeys, database: str = "") -> None:
+        self._pool = pool
         self._database = database
         self._policy = policy
         self._keys = keys
@@ -103,24 +107,24 @@ class PortalSessions:
         return await self._link(session, ("operation", operation))
 
     async def _link(self, session: Parameters, *also: tuple[str, Parameters], look: str = "") -> PortalLink:
-        token = self._keys.token()
+        token = self._keys.token(self._database)
         parameters = {**session, "link_hash": _hash(token), "link_s": self._policy.link_s}
-        [stored], *_ = await self._database.transact(("portal_link", parameters), *also)
+        [stored], *_ = await self._pool.transact(("portal_link", parameters), *also)
         query = f"?look={look}" if look else ""
         # Browsers send a fragment to no server, so the token is in no access log and in no Referer.
         return PortalLink(f"{self._policy.url}/open{query}#{token}", stored.expires_at)
 
     async def open(self, link_token: str) -> Opening:
         """Uses a link."""
-        link_hash, token = _hash(link_token), self._keys.token()
+        link_hash, token = _hash(link_token), self._keys.token(self._database)
         parameters = {"link_hash": link_hash, "session_hash": _hash(token), "session_s": self._policy.session_s}
-        [found] = await self._database.transact(("portal_open", parameters))
+        [found] = await self._pool.transact(("portal_open", parameters))
         opened, return_url = found[0] if found else (False, None)
         return Opening(_name(link_hash), token if opened else None, return_url)
 
     async def find(self, token: str) -> Session | None:
         """Returns the session of a token, which may have expired; None if it is revoked or forgotten."""
-        [found] = await self._database.transact(("portal_session", {"session_hash": _hash(token)}))
+        [found] = await self._pool.transact(("portal_session", {"session_hash": _hash(token)}))
         return next((row.into(Session, name=_name(row.link_hash)) for row in found), None)
 
     async def revoke(self, tenant: str, *, actor: str, why: str | None = None) -> PortalRevocation:
@@ -129,14 +133,14 @@ class PortalSessions:
         check_text(why=why)
         detail = as_jsonb({"tenant": tenant} | ({"why": why} if why else {}))
         operation = {"actor": actor, "verb": "portal revoke", "job_id": None, "destination": None, "detail": detail}
-        [found], _ = await self._database.transact(("portal_revoke", {"tenant": tenant}), ("operation", operation))
+        [found], _ = await self._pool.transact(("portal_revoke", {"tenant": tenant}), ("operation", operation))
         return PortalRevocation(found.revoked)
 
     async def forget(self) -> None:
         """Deletes the rows that are no longer needed, in small transactions."""
         deleted = _BATCH
         while deleted == _BATCH:
-            [[(deleted,)]] = await self._database.transact(("portal_forget", {"age_s": REMEMBERED_S, "limit": _BATCH}))
+            [[(deleted,)]] = await self._pool.transact(("portal_forget", {"age_s": REMEMBERED_S, "limit": _BATCH}))
 
 
 def _hash(token: str) -> bytes:

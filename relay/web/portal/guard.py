@@ -65,7 +65,7 @@ class Guard:
 
     def admits(self, token: str) -> bool:
         """Whether the database may be asked about a token. Raises HTTPException 429 if it is offered too often."""
-        if not self._keys.issued(token):
+        if self._keys.database_of(token) is None:
             return False
         self._tokens.take(token, time.monotonic())
         return True
