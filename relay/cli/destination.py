@@ -39,10 +39,10 @@ async def ping(
 
     settings = load_settings(context)
     if dry_run:
-        request = sending.request(settings.resolved_destinations(), destination)
+        request = sending.request(settings.resolved_destinations(), destination, settings.database.name)
         click.echo(output.as_json(request) if as_json else request.text)
         return 0
-    pinged = await sending.ping(settings.resolved_destinations(), destination)
+    pinged = await sending.ping(settings.resolved_destinations(), destination, settings.database.name)
     click.echo(output.as_json(pinged) if as_json else output.ping_text(pinged))
     try:
         async with open_database(settings) as database:

@@ -11,6 +11,7 @@ from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import REFERENCE, Secret, text_of
 from relay.config.sections import ReplicaSection
 from relay.config.url import host, is_loopback
+from relay.model.destination import DATABASE_FIELD
 from relay.rules.egress import is_address, refusal
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
         yield KeyProblem(("web", "trusted_user_header"), text, ("web", "trusted_proxies"))
     for name, destination in settings.destinations.items():
         yield from _own(destination, ("destinations", name))
+        yield from _key_suffix(destination.key_suffix, ("destinations", name, "key_suffix"), settings)
 
 
 def _deadline(deadline_s: float, path: KeyPath, replica: ReplicaSection) -> Iterator[KeyProblem]:
@@ -67,6 +69,12 @@ def _totals(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
         if getattr(each, f"{key}_total") is not None:
             text = f"is counted in one database, so it cannot be used with {{other}}; set {key} for each replica"
             yield KeyProblem((*path, f"{key}_total"), text, ("databases",))
+
+
+def _key_suffix(suffix: str, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
+    if DATABASE_FIELD in suffix and not settings.databases.is_present:
+        text = "has {database}, but {other} is not set, so the database has no name; write the name itself"
+        yield KeyProblem(path, text, ("databases",))
 
 
 def _retry(retry: Retry, path: KeyPath) -> Iterator[KeyProblem]:

@@ -241,6 +241,8 @@ class DestinationSettings(Defaults):
     auth: Auth | None = None
     key_suffix: Suffix = ""
     """Text that is appended to idempotency keys, after a `-`. Needed if two destinations have receivers that share a
-    store of keys."""
+    store of keys. With `databases`, `{database}` in it stands for the name of the job's database, as in
+    `key_suffix: "{database}"`; that is needed if producers write the same key in two databases. A change gives new keys
+    to jobs that were sent before, so a receiver does not recognise their copies."""
     insecure_http: bool = False
     """Allows http:// to hosts other than loopback. The payload is then sent unencrypted."""

@@ -140,6 +140,8 @@ def _sentence(path: KeyPath, found: Mapping[str, Any], tree: type[BaseModel]) ->
         message = "is empty; write text, in quotes if the text is null, or remove it"
     elif kind == "string_type" and isinstance(value, int | float):
         message = f"{message}; quote it"
+    elif kind == "string_type" and isinstance(value, dict):
+        message = f"{message}; quote it if it begins with {{"
     return f"{_shown(value)}: {message}" if _showable(path, value) else message
 
 

@@ -176,7 +176,13 @@ Topic = Annotated[
     WithJsonSchema({"type": "topic, `prefix.*` or `*`"}),
 ]
 Name = Annotated[str, matching(r"[a-z0-9][a-z0-9_-]{0,62}", "1 to 63 of a-z 0-9 _ -, beginning with a letter or digit")]
-Suffix = Annotated[str, matching(r"[A-Za-z0-9_-]{0,64}", "at most 64 of A-Z a-z 0-9 _ -")]
+Suffix = Annotated[
+    str,
+    matching(
+        r"[A-Za-z0-9_-]{0,64}(\{database\}[A-Za-z0-9_-]{0,64})?",
+        "at most 64 of A-Z a-z 0-9 _ -, on each side of an optional {database}",
+    ),
+]
 File = Annotated[str, StringConstraints(min_length=1)]
 # For secrets whose format has no space at either end. A password or the key of an HMAC may have one.
 _Trimmed = BeforeValidator(_trimmed)

@@ -75,7 +75,7 @@ class Listener(ThreadingHTTPServer):
         self._show = show
         self._lock = threading.Lock()
         self._accepted: set[tuple[str, str | None]] = set()
-        self._newest: dict[tuple[str, str], int] = {}
+        self._newest: dict[tuple[str, str | None, str | None], int] = {}
         self._error: RelayError | None = None
 
     @property
@@ -98,11 +98,12 @@ class Listener(ThreadingHTTPServer):
         path, headers = handler.path, handler.headers
         entity_key, key = headers.get("Relay-Entity-Key"), headers.get("Idempotency-Key")
         sequence = number(headers.get("Relay-Sequence"))
+        lane = path, headers.get("Relay-Database"), entity_key
         text, encoded = text_or_base64(body)
         with self._lock:
             # The wait for the lock can outlast the client's deadline.
             duration_s, closed = time.monotonic() - handler.started_s, handler.closed()
-            newest = self._newest.get((path, entity_key or ""), 0) if entity_key else 0
+            newest = self._newest.get(lane, 0)
             received = Received(
                 received_at=handler.received_at,
                 duration_s=duration_s,
@@ -123,7 +124,7 @@ class Listener(ThreadingHTTPServer):
                 tenant=_decoded(headers.get("Relay-Tenant")),
             )
             if entity_key and sequence is not None:
-                self._newest[path, entity_key] = max(sequence, newest)
+                self._newest[lane] = max(sequence, newest)
             if key is not None and not closed and 200 <= answer.status <= 299:
                 self._accepted.add((path, key))
             print(self._show(received), flush=True)

@@ -22,8 +22,9 @@ class Received:
     """A request and its answer; the fields are the keys of `relay listen --json`.
 
     `signature` is `valid`, or says why not. A `duplicate` came after a copy that was answered 2xx; a request is
-    `out_of_order` if a later job of its entity came before it. `status` is None if the client closed the connection
-    before the answer; `response` is the start of the answer's body. The body is in `body_base64` if it is not UTF-8.
+    `out_of_order` if a later job of its entity and database came before it. `status` is None if the client closed the
+    connection before the answer; `response` is the start of the answer's body. The body is in `body_base64` if it is
+    not UTF-8.
     """
 
     received_at: datetime

@@ -13,6 +13,9 @@ KeyForm = Literal["plain", "structured"]
 AuthStyle = Literal["header", "header_unencoded", "body"]
 Revealed = Literal["trace_context", "headers", "sequence"]
 
+#: In a `key_suffix`, it stands for the name of the job's database.
+DATABASE_FIELD = "{database}"
+
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:

@@ -51,8 +51,8 @@ class Sent:
         return None if isinstance(self.outcome, Delivered) else self.outcome.detail
 
 
-def unstored_job(destination: str, topic: str, json_text: str) -> Job:
-    """Returns the first attempt of a job that has no row, with a new idempotency key."""
+def unstored_job(destination: str, topic: str, json_text: str, database: str = "") -> Job:
+    """Returns the first attempt of a job that has no row, with a new idempotency key, as if from `database`."""
     return Job(
         id=0,
         destination=destination,
@@ -64,6 +64,7 @@ def unstored_job(destination: str, topic: str, json_text: str) -> Job:
         headers={},
         attempts=1,
         claims=1,
+        database=database,
     )
 
 

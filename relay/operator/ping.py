@@ -54,9 +54,9 @@ class PingRequest:
         return "\n".join([*head, "", self.body])
 
 
-def request(destinations: Iterable[Destination], name: str) -> PingRequest:
+def request(destinations: Iterable[Destination], name: str, database: str = "") -> PingRequest:
     """Returns what `ping` would send."""
-    destination, job = _find(destinations, name), _job(name)
+    destination, job = _find(destinations, name), _job(name, database)
     sent = headers(job, destination, int(time.time()))
     shown = {header: redacted(value.encode(), credentials(destination)).decode() for header, value in sent}
     if destination.oauth2 is not None:
@@ -64,12 +64,13 @@ def request(destinations: Iterable[Destination], name: str) -> PingRequest:
     return PingRequest(name, shown_url(destination), shown, job.body.decode())
 
 
-async def ping(destinations: Iterable[Destination], name: str) -> Pinged:
+async def ping(destinations: Iterable[Destination], name: str, database: str = "") -> Pinged:
     """Sends one test delivery to the destination `name`, even if it is paused.
 
-    Raises ConfigError if it is not among `destinations`.
+    `database` is the name of the database from which it appears to come, if there are several. Raises ConfigError if
+    the destination is not among `destinations`.
     """
-    sent = await direct.send(_find(destinations, name), _job(name))
+    sent = await direct.send(_find(destinations, name), _job(name, database))
     return Pinged(
         name,
         delivered=sent.delivered,
@@ -96,5 +97,5 @@ def _find(destinations: Iterable[Destination], name: str) -> Destination:
     return by_name[name]
 
 
-def _job(destination: str) -> Job:
-    return direct.unstored_job(destination, TOPIC, json.dumps({"type": TOPIC, "destination": destination}))
+def _job(destination: str, database: str) -> Job:
+    return direct.unstored_job(destination, TOPIC, json.dumps({"type": TOPIC, "destination": destination}), database)

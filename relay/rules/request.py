@@ -9,6 +9,7 @@
 |                                            | else the producer's, if valid by W3C Trace Context            |
 | Relay-Topic, Relay-Entity-Key              | the entity key only if there is one; percent-encoded          |
 | Relay-Sequence, Relay-Attempt              | the job's id, and the number of this attempt                  |
+| Relay-Database                             | the name of the job's database, if there are several          |
 | Relay-Tenant                               | the job's tenant, if it has one; percent-encoded              |
 | Relay-Redrive                              | `true` on a redrive after this job, or a later one, arrived   |
 | the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
@@ -18,8 +19,8 @@
 If the destination and the row have the same header, only the destination's is sent, so that no producer can replace an
 operator's credentials.
 
-An endpoint gets no Relay-Tenant. It gets the trace context, Relay-Sequence and the row's headers only if
-`endpoints.reveal` lists them.
+An endpoint gets no Relay-Database or Relay-Tenant. It gets the trace context, Relay-Sequence and the row's headers only
+if `endpoints.reveal` lists them.
 """
 
 import re
@@ -30,10 +31,10 @@ from urllib.parse import quote
 
 from relay import __version__
 from relay.model.delivery import Job
-from relay.model.destination import Destination, Revealed, Signature
+from relay.model.destination import DATABASE_FIELD, Destination, Revealed, Signature
 from relay.rules.signing import hmac_headers, signature
 
-# In lower case. The table's constraint job_headers_leave_reserved_names_alone has the same names.
+# In lower case. The table's constraint job_headers_leave_reserved_names_alone refuses them too.
 RESERVED_HEADERS = frozenset(
     {
         "content-type",
@@ -50,6 +51,7 @@ RESERVED_HEADERS = frozenset(
         "relay-attempt",
         "relay-redrive",
         "relay-tenant",
+        "relay-database",
         "host",
         "content-length",
         "transfer-encoding",
@@ -91,7 +93,7 @@ def headers(
     its span if it has one. Raises ValueError with the name, but not the value, of a header that cannot be sent. The
     tables' constraints refuse such headers, so this should not happen.
     """
-    key = f"{job.idempotency_key}-{destination.key_suffix}" if destination.key_suffix else job.idempotency_key
+    key = _key(job, destination.key_suffix) if destination.key_suffix else job.idempotency_key
     sent = [
         ("Content-Type", job.content_type),
         ("User-Agent", _USER_AGENT),
@@ -112,8 +114,8 @@ def headers(
     sent.append(("Relay-Attempt", str(job.attempts)))
     if job.entity_key is not None:
         sent.append(("Relay-Entity-Key", _percent_encoded(job.entity_key)))
-    if job.tenant is not None and destination.tenancy is None:
-        sent.append(("Relay-Tenant", _percent_encoded(job.tenant)))
+    if destination.tenancy is None:
+        sent += _source(job)
     if job.redrive:
         sent.append(("Relay-Redrive", "true"))
     fixed = len(sent)
@@ -165,6 +167,17 @@ def valid_tracestate(text: str) -> bool:
     members = [stripped for member in text.split(",") if (stripped := member.strip(" \t"))]
     keys = {found[1] for member in members if (found := _TRACESTATE_MEMBER.fullmatch(member))}
     return 0 < len(members) == len(keys) <= 32
+
+
+def _key(job: Job, suffix: str) -> str:
+    return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.database)}"
+
+
+def _source(job: Job) -> list[tuple[str, str]]:
+    found = [("Relay-Database", job.database)] if job.database else []
+    if job.tenant is not None:
+        found.append(("Relay-Tenant", _percent_encoded(job.tenant)))
+    return found
 
 
 def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) -> list[tuple[str, str]]:

@@ -102,6 +102,13 @@ async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delive
     assert listening.requests[0].signature.startswith(why)
 
 
+async def test_the_order_counts_within_one_database(listen: Listen) -> None:
+    listening = listen()
+    for database, sequence in (("north", 9), ("south", 7), ("north", 8)):
+        await listening.send(replace(JOB, id=sequence, idempotency_key=str(sequence), database=database))
+    assert [each.out_of_order for each in listening.requests] == [False, False, True]
+
+
 async def test_duplicates_and_the_order_are_reported(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
     listening = listen()
     later = replace(JOB, id=9, idempotency_key="later")

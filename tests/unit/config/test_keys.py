@@ -4,6 +4,7 @@ import pytest
 
 from tests.unit.config.conftest import Load, Refused
 
+SUFFIX = "expected at most 64 of A-Z a-z 0-9 _ -, on each side of an optional {database}"
 TOPIC = "expected a topic (1 to 255 of A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _), prefix.* or *"
 PERCENT = "percent-encode characters of a password that are not letters or digits"
 PATH = "expected a path such as /relay/admin, without a host: each part begins with / and has only A-Z a-z 0-9 . _ ~ -"
@@ -76,7 +77,14 @@ def test_an_error_shows_the_value_and_what_is_allowed(refused: Refused, text: st
         ("topics: ['order*']", "topics[0]", f"'order*': {TOPIC}"),
         ("topics: ['*.paid']", "topics[0]", f"'*.paid': {TOPIC}"),
         ("topics: order.paid", "topics", "is text; must be a list; write [order.paid]"),
-        ("key_suffix: a.b", "key_suffix", "'a.b': expected at most 64 of A-Z a-z 0-9 _ -"),
+        ("key_suffix: a.b", "key_suffix", f"'a.b': {SUFFIX}"),
+        ("key_suffix: '{db}'", "key_suffix", f"'{{db}}': {SUFFIX}"),
+        ("key_suffix: {database}", "key_suffix", "must be a valid string; quote it if it begins with {"),
+        (
+            "key_suffix: 'eu-{database}'",
+            "key_suffix",
+            "has {database}, but databases is not set, so the database has no name; write the name itself",
+        ),
         ("headers: {Host: a}", "headers.Host", "header 'Host' is set by the relay and cannot be replaced"),
         ("headers: {x-a: a, X-A: b}", "headers.X-A", "is the same header as destinations.a.headers.x-a"),
         ("tls: {ca_file: /nope}", "tls.ca_file", "/nope cannot be read: No such file or directory"),

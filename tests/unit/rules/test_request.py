@@ -3,6 +3,7 @@ import re
 import time
 from dataclasses import replace
 from pathlib import Path
+from typing import get_args
 from urllib.parse import unquote
 
 import pytest
@@ -12,7 +13,7 @@ from standardwebhooks.webhooks import Webhook
 
 from relay import __version__
 from relay.model.delivery import Job
-from relay.model.destination import Destination
+from relay.model.destination import Destination, Revealed, Tenancy
 from relay.rules.request import (
     RESERVED_HEADERS,
     RESERVED_PREFIXES,
@@ -60,7 +61,7 @@ def test_a_minimal_job_has_exactly_these_headers() -> None:
 
 
 def test_all_headers_of_the_relay_are_reserved() -> None:
-    job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True)
+    job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, database="d")
     assert set(sent(job, SIGNED)) <= RESERVED_HEADERS
 
 
@@ -74,6 +75,22 @@ def test_a_key_suffix_is_part_of_idempotency_key_and_webhook_id() -> None:
     named = sent(JOB, replace(SIGNED, key_suffix="eu"))
     assert named["idempotency-key"] == named["webhook-id"] == "5b6c-eu"
     assert named["webhook-signature"] == signature(SIGNED.secrets, "5b6c-eu", 1_700_000_000, b"{}")
+
+
+def test_a_job_of_one_of_several_databases_names_it_and_keeps_its_key() -> None:
+    assert sent(replace(JOB, database="north"), SIGNED) == {**sent(JOB, SIGNED), "relay-database": "north"}
+
+
+def test_an_endpoint_does_not_learn_the_database() -> None:
+    endpoint = replace(SIGNED, tenancy=Tenancy("acme", 1, reveal=frozenset(get_args(Revealed))))
+    assert sent(replace(JOB, database="north"), endpoint) == sent(JOB, endpoint)
+
+
+def test_a_key_suffix_can_contain_the_database_which_is_then_signed() -> None:
+    job = replace(JOB, idempotency_key="a{database}", database="north")
+    named = sent(job, replace(SIGNED, key_suffix="eu-{database}"))
+    assert named["idempotency-key"] == named["webhook-id"] == "a{database}-eu-north"
+    assert named["webhook-signature"] == signature(SIGNED.secrets, "a{database}-eu-north", 1_700_000_000, b"{}")
 
 
 def test_the_signature_has_the_time_of_the_attempt() -> None:
