@@ -3,9 +3,11 @@
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 
 from starlette.routing import BaseRoute
 
+from relay.operator.pools import Pools
 from relay.runtime.replica import Replica
 from relay.runtime.startup import open_pool
 from relay.telemetry import event, prometheus
@@ -36,21 +38,27 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
         return
     from relay.web.admin.access import SignOn  # noqa: PLC0415
     from relay.web.admin.app import routes  # noqa: PLC0415
+    from relay.web.admin.databases.services import Services  # noqa: PLC0415
     from relay.web.admin.local import LocalState  # noqa: PLC0415
     from relay.web.admin.service import AdminService  # noqa: PLC0415
 
     local = LocalState(process.tally, replica.sources().slots)
-    async with (
-        open_pool(settings.database, "relay web", on_event_lost=process.report_lost_event, pool_size=2) as database,
-        local.recording(),
-    ):
-        service = AdminService(
-            database,
-            replica=process.locked_by,
-            destinations=process.destinations,
-            local=local,
-            viewer_payloads=web.viewer_payloads,
-            endpoints=process.endpoint_policy,
-            portal=settings.resolved_portal(),
-        )
-        yield routes(service, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)
+    pool = partial(open_pool, name="relay web", on_event_lost=process.report_lost_event, pool_size=2)
+    service = partial(
+        AdminService,
+        replica=process.locked_by,
+        destinations=process.destinations,
+        local=local,
+        viewer_payloads=web.viewer_payloads,
+        endpoints=process.endpoint_policy,
+        portal=settings.resolved_portal(),
+    )
+    async with local.recording(), contextlib.AsyncExitStack() as stack:
+        served: AdminService | Services
+        if settings.databases.is_present:
+            pools = Pools(process.directory, partial(pool, stays_connected=False))
+            await stack.enter_async_context(pools.opened())
+            served = Services(pools, service, process.locked_by, has_endpoints=process.endpoint_policy is not None)
+        else:
+            served = service(await stack.enter_async_context(pool(settings.database)))
+        yield routes(served, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)

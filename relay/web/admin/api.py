@@ -18,6 +18,8 @@ from relay.operator.traffic import PERIODS
 from relay.text.json_text import write_json
 from relay.web.admin import deprecated
 from relay.web.admin.access import actor
+from relay.web.admin.current import InDatabase
+from relay.web.admin.databases.paths import PARAMETER
 from relay.web.admin.guard import ApiHandler, Guard, body
 from relay.web.admin.openapi import document, outline
 from relay.web.admin.params import (
@@ -32,7 +34,7 @@ from relay.web.admin.params import (
     text,
 )
 from relay.web.admin.query import refuse_unknown, resembling
-from relay.web.admin.service import CHANGES, MOST_AT_ONCE, AdminService, Verb
+from relay.web.admin.service import CHANGES, MOST_AT_ONCE, Verb
 
 T = TypeVar("T")
 
@@ -136,16 +138,25 @@ def change(handler: ChangeHandler) -> ApiHandler:
             raise HTTPException(400, f"unknown field: {', '.join(unknown)}")
         if found := resembling(request.query_params, (), _LIMITING):
             raise HTTPException(400, f"unknown parameter: {found[0]}; {found[1]} belongs in the JSON body")
-        if not request.path_params and "ids" not in fields:
+        if not request.path_params.keys() - {PARAMETER} and "ids" not in fields:
             refuse_unknown(request.query_params, ())
         return await handler(request, Body(fields, role, request.state.user))
 
     return answer
 
 
-def routes(service: AdminService, guard: Guard) -> list[Route]:
+def document_route(guard: Guard, *, several: bool) -> Route:
+    """Returns the route of the OpenAPI document, for a single database or for `several`."""
+
+    async def openapi(_: Request, __: Role) -> Response:
+        return ApiResponse({**document(several=several), "servers": [{"url": f"{guard.base}/api"}]})
+
+    return Route("/openapi.json", guard.api(openapi, "viewer", also="endpoints"), methods=["GET"])
+
+
+def routes(guard: Guard) -> list[Route]:
     """Returns the routes of this module, below /admin/api. openapi.yaml has the query parameters of each."""
-    api, paths = Api(service, guard.base), outline()["paths"]
+    api, paths = Api(), outline()["paths"]
     reads = {
         "/v1/status": api.status,
         "/v1/traffic": api.traffic,
@@ -164,22 +175,13 @@ def routes(service: AdminService, guard: Guard) -> list[Route]:
         return [each["name"] for each in paths[path]["get"].get("parameters", ()) if each["in"] == "query"]
 
     return [
-        Route("/openapi.json", guard.api(api.openapi, "viewer", also="endpoints"), methods=["GET"]),
         *(Route(path, guard.api(handler, "viewer", query(path)), methods=["GET"]) for path, handler in reads.items()),
         *(Route(path, guard.api(change(handler), "admin"), methods=["POST"]) for path, handler in changes.items()),
     ]
 
 
-class Api:
+class Api(InDatabase):
     """The handlers. Reads get the role of the request's token, changes the body."""
-
-    def __init__(self, service: AdminService, base: str) -> None:
-        self._service = service
-        self._base = base
-
-    async def openapi(self, _: Request, __: Role) -> Response:
-        """Returns the OpenAPI document."""
-        return ApiResponse({**document(), "servers": [{"url": f"{self._base}/api"}]})
 
     async def status(self, _: Request, __: Role) -> Response:
         """Returns a snapshot of the outbox."""

@@ -8,11 +8,13 @@ from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Mount
+from starlette.routing import BaseRoute, Mount, Route
 
 from relay.model.destination import Role
 from relay.web.admin import api, changes, destinations, login, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
+from relay.web.admin.databases.paths import named
+from relay.web.admin.databases.services import Services
 from relay.web.admin.endpoints import api as endpoints_api
 from relay.web.admin.endpoints import pages as endpoint_pages
 from relay.web.admin.guard import Guard
@@ -23,44 +25,61 @@ from relay.web.admin.templating import Templating
 from relay.web.ui.environment import static_files
 
 
-def routes(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, base: str) -> list[BaseRoute]:
+def routes(served: AdminService | Services, tokens: Mapping[Role, str], sign_on: SignOn, base: str) -> list[BaseRoute]:
     """Returns everything below /admin and below `base`, the path that browsers see."""
-    return below_both_paths(mount(service, tokens, sign_on, base).app, base)
+    return below_both_paths(mount(served, tokens, sign_on, base).app, base)
 
 
-def mount(service: AdminService, tokens: Mapping[Role, str], sign_on: SignOn, base: str = ADMIN_PATH) -> Mount:
-    """Returns everything below `base`. `tokens` has at least one token, by role."""
+def mount(
+    served: AdminService | Services, tokens: Mapping[Role, str], sign_on: SignOn, base: str = ADMIN_PATH
+) -> Mount:
+    """Returns everything below `base`, for one database or for several. `tokens` has at least one token, by role."""
     access = Access(tokens)
-    templating = Templating(access, service.replica, base, has_endpoints=service.has_endpoints)
+    templating = Templating(access, served.replica, base, has_endpoints=served.has_endpoints)
     guesses = Guesses()
     guard = Guard(access, templating.explain, guesses, sign_on, base)
     api_guard = Guard(access, api.explain, guesses, sign_on, base)
+
+    async def choose(request: Request) -> AdminService:
+        return await served.named_by(base, request) if isinstance(served, Services) else served
 
     async def refused(request: Request, refusal: Exception) -> Response:
         side = api_guard if request.url.path.startswith(f"{base}/api/") else guard
         return side.refuse(request, cast("HTTPException", refusal))
 
+    api_routes, page_routes = _api_routes(api_guard.choosing(choose)), _page_routes(guard.choosing(choose), templating)
+    if isinstance(served, Services):
+        # The paths without a database stay, to answer with the right form.
+        api_routes = [*named(api_routes), *api_routes]
+        page_routes = [*named(page_routes), *page_routes]
     application = Starlette(
         routes=[
             Mount("/static", static_files("relay.web.admin")),
-            Mount(
-                "/api",
-                routes=[
-                    *api.routes(service, api_guard),
-                    *destinations.api_routes(service, api_guard),
-                    *replays.api_routes(service, api_guard),
-                    *endpoints_api.routes(service, api_guard),
-                ],
-            ),
+            Mount("/api", routes=[api.document_route(api_guard, several=isinstance(served, Services)), *api_routes]),
             *login.routes(guard, templating),
-            # Before the pages, since "/jobs/{id}" matches "/jobs/retry" too.
-            *changes.page_routes(service, guard, templating),
-            *pages.routes(service, guard, templating),
-            *destinations.page_routes(service, guard, templating),
-            *replays.page_routes(service, guard, templating),
-            *endpoint_pages.routes(service, guard, templating),
+            *page_routes,
         ],
         middleware=[Middleware(SafeHeaders), Middleware(PublicPath, base)],
         exception_handlers={HTTPException: refused},
     )
     return Mount(base, application)
+
+
+def _api_routes(guard: Guard) -> list[Route]:
+    return [
+        *api.routes(guard),
+        *destinations.api_routes(guard),
+        *replays.api_routes(guard),
+        *endpoints_api.routes(guard),
+    ]
+
+
+def _page_routes(guard: Guard, templating: Templating) -> list[Route]:
+    return [
+        # Before the pages, since "/jobs/{id}" matches "/jobs/retry" too.
+        *changes.page_routes(guard, templating),
+        *pages.routes(guard, templating),
+        *destinations.page_routes(guard, templating),
+        *replays.page_routes(guard, templating),
+        *endpoint_pages.routes(guard, templating),
+    ]

@@ -12,13 +12,13 @@ from relay.web.admin.access import Session
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import FILTERS, JOB_FILTERS, filters_in, number, text
 from relay.web.admin.query import refuse_unknown
-from relay.web.admin.service import CHANGES, MOST_AT_ONCE, AdminService, Verb, change_leaves_out_endpoints
+from relay.web.admin.service import CHANGES, MOST_AT_ONCE, Verb, change_leaves_out_endpoints
 from relay.web.admin.templating import Pages, Templating, report_text
 
 
-def page_routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
+def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of the pages, below /admin."""
-    pages = ChangePages(service, guard, templating)
+    pages = ChangePages(guard, templating)
     routes = [guard.get("/route", pages.preview_route, "admin", ("topic",)), guard.post("/route", pages.route)]
     for verb, change in CHANGES.items():
         routes += [

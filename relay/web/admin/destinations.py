@@ -10,18 +10,18 @@ from starlette.routing import Route
 
 from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse, Body, change
+from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import duration_s
-from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Pages, Templating
 
 Verb = Literal["pause", "resume"]
 _REASON = "paused by an operator"
 
 
-def api_routes(service: AdminService, guard: Guard) -> list[Route]:
+def api_routes(guard: Guard) -> list[Route]:
     """Returns the routes below /admin/api."""
-    api = DestinationApi(service)
+    api = DestinationApi()
     handlers = {"pause": api.pause, "resume": api.resume, "ping": api.ping}
     return [
         Route(f"/v1/destinations/{{name}}/{verb}", guard.api(change(handler), "admin"), methods=["POST"])
@@ -29,9 +29,9 @@ def api_routes(service: AdminService, guard: Guard) -> list[Route]:
     ]
 
 
-def page_routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
+def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of the pages, below /admin."""
-    pages = DestinationPages(service, guard, templating)
+    pages = DestinationPages(guard, templating)
     return [
         guard.get("/destinations/{name}/pause", partial(pages.preview, "pause"), "admin"),
         guard.post("/destinations/{name}/pause", pages.pause),
@@ -42,11 +42,8 @@ def page_routes(service: AdminService, guard: Guard, templating: Templating) -> 
     ]
 
 
-class DestinationApi:
+class DestinationApi(InDatabase):
     """The API's handlers."""
-
-    def __init__(self, service: AdminService) -> None:
-        self._service = service
 
     async def pause(self, request: Request, body: Body) -> Response:
         """Stops every replica from sending to a destination."""

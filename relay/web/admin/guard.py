@@ -1,8 +1,10 @@
 """Authentication, authorisation and CSRF checks, and the responses to errors."""
 
+import copy
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
+from typing import Self
 from urllib.parse import SplitResult, parse_qs, unquote, urlencode, urlsplit
 
 from starlette.exceptions import HTTPException
@@ -15,8 +17,11 @@ from relay.database.connection.unstorable import Given, traced_to
 from relay.errors import InvalidFieldError, NotFoundError, RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
+from relay.web.admin import current
 from relay.web.admin.access import Access, Guesses, Session, SignOn, may
+from relay.web.admin.databases.paths import in_database
 from relay.web.admin.query import refuse_misspelt
+from relay.web.admin.service import AdminService
 
 COOKIE = "relay_session"
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
@@ -35,6 +40,7 @@ Endpoint = Callable[[Request], Awaitable[Response]]
 PageHandler = Callable[[Request, Session], Awaitable[Response]]
 ApiHandler = Callable[[Request, Role], Awaitable[Response]]
 Explain = Callable[[Request, int, str], Response]
+Choose = Callable[[Request], Awaitable[AdminService]]
 
 
 class Guard:
@@ -49,6 +55,13 @@ class Guard:
         self.access = access
         self._guesses = guesses
         self._explain = explain
+        self._choose: Choose | None = None
+
+    def choosing(self, choose: Choose) -> Self:
+        """Returns a guard for handlers that need a database. It checks first, so strangers learn no name."""
+        guard = copy.copy(self)
+        guard._choose = choose  # noqa: SLF001 - of this class
+        return guard
 
     def page(self, handler: PageHandler, role: Role = "viewer", query: Collection[str] = ()) -> Endpoint:
         """Wraps a page that needs a login with `role`. `query` names its query parameters."""
@@ -66,6 +79,7 @@ class Guard:
             refuse_misspelt(request.query_params, query)
             session = replace(session, user=self._user(request))
             request.state.user, request.state.name = session.user, session.name
+            await self._enter(request)
             return await handler(request, session)
 
         return self._answer_errors(answer)
@@ -96,13 +110,18 @@ class Guard:
                 raise HTTPException(403, _FORBIDDEN[found])
             refuse_misspelt(request.query_params, query)
             request.state.user = self._user(request)
+            await self._enter(request)
             return await handler(request, found)
 
         return self._answer_errors(answer)
 
+    async def _enter(self, request: Request) -> None:
+        if self._choose is not None:
+            current.enter(await self._choose(request))
+
     def redirect(self, path: str) -> Response:
-        """Returns a redirect to a page of the dashboard."""
-        return RedirectResponse(self.base + path, 303)
+        """Returns a redirect to a page of the dashboard, in the request's database."""
+        return RedirectResponse(self.base + in_database(path, current.database()), 303)
 
     def role(self, request: Request, token: str) -> Role | None:
         """Returns the role of a token, or None. After too many wrong tokens, raises HTTPException 429 unchecked."""
@@ -147,6 +166,10 @@ class Guard:
 
     def _answer_errors(self, handler: Endpoint) -> Endpoint:
         async def endpoint(request: Request) -> Response:
+            with current.request_scope():
+                return await answered(request)
+
+        async def answered(request: Request) -> Response:
             try:
                 with traced_to(lambda: given_in(request)):
                     return await handler(request)
@@ -155,8 +178,8 @@ class Guard:
             except RelayError as error:
                 return self._explain(request, _STATUSES.get(type(error), 409), str(error))
             except ERRORS as error:
-                text = " ".join(str(error).split())
-                return self._explain(request, 503, f"the database cannot be used: {text}")
+                text, subject = " ".join(str(error).split()), f"the database {current.database()}".rstrip()
+                return self._explain(request, 503, f"{subject} cannot be used: {text}")
             except Exception as bug:  # noqa: BLE001 - a bug fails one response, not the replica
                 event(logging.ERROR, "page_crashed", path=request.url.path, fault=bug)
                 return self._explain(request, 500, f"{type(bug).__name__} in the relay; see its log for the traceback")

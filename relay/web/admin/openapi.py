@@ -31,6 +31,7 @@ from relay.operator.status import Forecast
 from relay.operator.traffic import Step
 from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
+from relay.web.admin.databases.paths import PARAMETER, in_database
 from relay.web.admin.local import Minute
 from relay.web.admin.service import JobView, Overview
 
@@ -108,9 +109,11 @@ def _read(name: str) -> dict[str, Any]:
 
 
 @functools.cache
-def document() -> dict[str, Any]:
-    """Returns the OpenAPI document. The first call takes ten times as long as `outline`."""
+def document(*, several: bool = False) -> dict[str, Any]:
+    """Returns the document for one database or `several`. The first call takes ten times as long as `outline`."""
     found = outline()
+    if several:
+        found["paths"] = _of_several(found["paths"])
     _, schemas = TypeAdapter.json_schemas(
         [(kind, "serialization", TypeAdapter(kind)) for kind in _TYPES],
         schema_generator=_Schemas,
@@ -134,6 +137,18 @@ def document() -> dict[str, Any]:
             if takes is not None:
                 content = _json({"additionalProperties": False, **takes})
                 operation["requestBody"] = {"required": "required" in takes, "content": content}
+    return found
+
+
+def _of_several(paths: dict[str, Any]) -> dict[str, Any]:
+    """Returns the paths of databases.yaml, and the given ones with the name of a database."""
+    added = _read("databases.yaml")
+    found = {"/openapi.json": paths.pop("/openapi.json"), **added["paths"]}
+    for path, item in paths.items():
+        found[in_database(path, f"{{{PARAMETER}}}")] = {
+            method: {**operation, "parameters": [added["parameter"], *operation.get("parameters", ())]}
+            for method, operation in item.items()
+        }
     return found
 
 

@@ -32,7 +32,6 @@ from relay.web.admin.params import (
     selection,
     text,
 )
-from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Pages, Templating
 
 _SHOWN = 50
@@ -43,9 +42,9 @@ _ATTEMPT_FILTERS = ("destination", "entity")
 _OF_ONE_TAB = ("status", "due", "discard_reason")
 
 
-def routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
+def routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of these pages, below /admin."""
-    pages = OutboxPages(service, guard, templating)
+    pages = OutboxPages(guard, templating)
     return [
         guard.get("/", pages.overview),
         guard.get("/destinations/{name}", pages.destination, query=("period",)),

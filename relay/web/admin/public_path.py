@@ -3,6 +3,7 @@
 A reverse proxy either passes that path on or replaces it with /admin, so requests are accepted below both.
 """
 
+import re
 from urllib.parse import urlsplit
 
 from starlette.datastructures import MutableHeaders
@@ -12,6 +13,7 @@ from starlette.routing import BaseRoute, Match, Mount, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 ADMIN_PATH = "/admin"
+_OF_TENANT = re.compile(r"/api/v1(/databases/[^/]+)?/tenants/")
 
 
 def below_both_paths(application: ASGIApp, base: str) -> list[BaseRoute]:
@@ -30,7 +32,7 @@ class _Mount(Mount):
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
         """Implements the interface of starlette."""
-        if not scope["path"].startswith(f"{self.path}/api/v1/tenants/"):
+        if not _OF_TENANT.match(scope["path"], len(self.path)):
             return super().matches(scope)
         encoded = {"path": scope["raw_path"].decode("latin-1")}
         match, below = super().matches({**scope, **encoded})

@@ -14,10 +14,10 @@ from relay.operator.selection import Selection
 from relay.operator.status import Forecast
 from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse, Body, change
+from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import filters_in, number, selection
 from relay.web.admin.query import refuse_unknown
-from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Pages, Templating
 
 _FILTERS = ("destination", "topic", "entity", "since", "until")
@@ -25,9 +25,9 @@ _PARAMETERS = (*_FILTERS, "limit", "rate")
 _FASTEST = 100_000
 
 
-def api_routes(service: AdminService, guard: Guard) -> list[Route]:
+def api_routes(guard: Guard) -> list[Route]:
     """Returns the routes below /admin/api."""
-    api = ReplayApi(service)
+    api = ReplayApi()
     return [
         Route("/v1/replays", guard.api(api.list, "viewer"), methods=["GET"]),
         Route("/v1/replays/{id}", guard.api(api.show, "viewer"), methods=["GET"]),
@@ -36,9 +36,9 @@ def api_routes(service: AdminService, guard: Guard) -> list[Route]:
     ]
 
 
-def page_routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
+def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of the pages, below /admin."""
-    pages = ReplayPages(service, guard, templating)
+    pages = ReplayPages(guard, templating)
     return [
         guard.get("/replays", pages.list),
         guard.get("/replays/new", pages.preview, "admin", _PARAMETERS),
@@ -58,11 +58,8 @@ def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
     return replace(selection(filters), limit=limit), rate
 
 
-class ReplayApi:
+class ReplayApi(InDatabase):
     """The API's handlers."""
-
-    def __init__(self, service: AdminService) -> None:
-        self._service = service
 
     async def list(self, _: Request, __: Role) -> Response:
         """Returns the newest replays."""

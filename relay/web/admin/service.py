@@ -95,13 +95,15 @@ class JobView:
 class AdminService:
     """Reads and changes the outbox for the dashboard and the API.
 
-    `destinations` are the configured ones by name. Without `viewer_payloads`, viewers see no payloads, headers
-    and responses. `endpoints` and `portal` are None without these sections of the configuration.
+    `name` is that of the database, if there are several. `destinations` are the configured ones by name. Without
+    `viewer_payloads`, viewers see no payloads, headers and responses. `endpoints` and `portal` are None without these
+    sections of the configuration.
     """
 
     def __init__(
         self,
         database: Database,
+        name: str = "",
         *,
         replica: str,
         destinations: Mapping[str, Destination],
@@ -110,7 +112,8 @@ class AdminService:
         endpoints: EndpointPolicy | None = None,
         portal: PortalPolicy | None = None,
     ) -> None:
-        self.tenants = Tenants(database, endpoints, portal)
+        self.name = name
+        self.tenants = Tenants(database, name, endpoints, portal)
         self.has_endpoints = endpoints is not None
         self._endpoints_budget = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
         self._viewer_payloads = viewer_payloads

@@ -10,25 +10,30 @@ from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.dead_letters import BEHIND_CAP
 from relay.rules import census
 from relay.text.counts import by_name, counted
-from relay.web.admin import chart
+from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
+from relay.web.admin.databases.paths import in_database
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
-from relay.web.admin.service import MOST_AT_ONCE, REACH, AdminService
+from relay.web.admin.service import MOST_AT_ONCE, REACH
 from relay.web.ui.environment import environment
 
 _TITLES = {403: "Not allowed", 404: "Not found", 409: "Refused", 429: "Too many attempts", 503: "No database"}
 
 
 class Templating:
-    """Renders templates; `here` is the name of this replica, and links begin with `base`."""
+    """Renders templates; `here` is the name of this replica, and `base` the path of the dashboard.
+
+    In a template, `root` is that path, and `base` also names the request's database, if there are several.
+    """
 
     def __init__(self, access: Access, here: str, base: str, *, has_endpoints: bool = False) -> None:
         self._access = access
+        self._base = base
         self._templates = environment("relay.web.admin")
         self._templates.tests["endpoint"] = is_endpoint
         self._templates.globals.update(
-            base=base,
+            root=base,
             here=here,
             has_endpoints=has_endpoints,
             all_endpoints=ALL_ENDPOINTS,
@@ -48,6 +53,8 @@ class Templating:
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
         """Returns a page. Only sessions with the admin role see buttons that change something."""
         known = {
+            "database": current.database(),
+            "base": self._base + in_database("", current.database()),
             "session": session,
             "may_change": session is not None and may(session.role, "admin"),
             "form_token": self._access.form_token(session) if session else "",
@@ -61,11 +68,10 @@ class Templating:
         return self.page(session, "message.html", status, title=title, sentence=sentence)
 
 
-class Pages:
+class Pages(current.InDatabase):
     """The base of all handlers of pages that need a login. Each handler gets the session of the browser."""
 
-    def __init__(self, service: AdminService, guard: Guard, templating: Templating) -> None:
-        self._service = service
+    def __init__(self, guard: Guard, templating: Templating) -> None:
         self._guard = guard
         self._templating = templating
 

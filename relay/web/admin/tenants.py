@@ -11,9 +11,15 @@ from relay.operator.portal import PortalSessions
 
 
 class Tenants:
-    """Without a `policy` the replica has no section `endpoints`, and everything raises RelayError."""
+    """The tenants of the database `name`, which is "" for a single one.
 
-    def __init__(self, database: Database, policy: EndpointPolicy | None, portal: PortalPolicy | None) -> None:
+    Without a `policy` the replica has no section `endpoints`, and everything raises RelayError.
+    """
+
+    def __init__(
+        self, database: Database, name: str, policy: EndpointPolicy | None, portal: PortalPolicy | None
+    ) -> None:
+        self._name = name
         self._database = database
         self._policy = policy
         self._portal = portal
@@ -35,7 +41,7 @@ class Tenants:
         keys = PortalKeys(self._required_policy().keys)
         if self._portal is None:
             raise RelayError("the configuration of this replica has no section portal")
-        return PortalSessions(self._database, self._portal, keys)
+        return PortalSessions(self._database, self._portal, keys, self._name)
 
     def scope(self, tenant: str, actor: str = "", why: str | None = None) -> Scope:
         """Returns one tenant. Only a change needs an `actor`."""

@@ -11,7 +11,8 @@ _SHARED = "relay.web.ui"
 def environment(package: str) -> Environment:
     """Returns an environment that escapes every value. The shared templates are `ui/frame.html` and `ui/macros.html`.
 
-    The frame needs the variable `base`, the path below which `static_files` is mounted as /static.
+    The frame needs the variable `base`, the path below which `static_files` is mounted as /static, or else
+    `root` if that path differs from the one of the links.
     """
     templates = Environment(
         loader=ChoiceLoader([PrefixLoader({"ui": PackageLoader(_SHARED)}), PackageLoader(package)]),

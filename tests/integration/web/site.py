@@ -21,6 +21,7 @@ from relay.web.server import serve
 
 TOKENS: dict[Role, str] = {"admin": "admin-token-0123456789", "viewer": "viewer-token-0123456789"}
 ENDPOINTS_TOKEN = "endpoints-token-0123456789"
+ALL_TOKENS: dict[Role, str] = {**TOKENS, "endpoints": ENDPOINTS_TOKEN}
 
 # For a busy machine; the client's default is 5 s.
 _TIMEOUT_S = 60.0
@@ -73,8 +74,7 @@ async def site(
             endpoints=endpoints,
             portal=resolve_portal(PortalSection(url=portal_url), []),
         )
-        tokens: dict[Role, str] = {**TOKENS, "endpoints": ENDPOINTS_TOKEN}
-        async with serve(routes(service, tokens, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:
+        async with serve(routes(service, ALL_TOKENS, sign_on or SignOn(), base), host="127.0.0.1", port=0) as port:
             found.origin = f"http://127.0.0.1:{port}"
             yield found
 

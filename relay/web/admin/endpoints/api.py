@@ -19,12 +19,11 @@ from relay.web.admin.endpoints.handlers import Handler, Handlers
 from relay.web.admin.guard import Endpoint, Guard, body, given_in
 from relay.web.admin.openapi import endpoint_paths
 from relay.web.admin.query import refuse_unknown
-from relay.web.admin.service import AdminService
 
 
-def routes(service: AdminService, guard: Guard) -> list[Route]:
+def routes(guard: Guard) -> list[Route]:
     """Returns the routes below /admin/api."""
-    handlers = Handlers(service).by_operation()
+    handlers = Handlers().by_operation()
     return [
         Route(path, _guarded(guard, handlers[operation["operationId"]], operation), methods=[method.upper()])
         for path, item in endpoint_paths().items()

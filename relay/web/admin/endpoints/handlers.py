@@ -23,8 +23,8 @@ from relay.operator.endpoints import (
 from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.scope import Scope, check_text
 from relay.text.json_text import read_json
+from relay.web.admin.current import InDatabase
 from relay.web.admin.endpoints.call import Call
-from relay.web.admin.service import AdminService
 
 Handler = Callable[[Call], Awaitable[object]]
 _OnEndpoint = Callable[[Scope, str], Awaitable[object]]
@@ -33,11 +33,10 @@ _OnEndpoint = Callable[[Scope, str], Awaitable[object]]
 _TESTS_AT_ONCE = 16
 
 
-class Handlers:
+class Handlers(InDatabase):
     """The tenant comes from the path, except on the operator's routes."""
 
-    def __init__(self, service: AdminService) -> None:
-        self._service = service
+    def __init__(self) -> None:
         self._saving = Saving()
         self._tests = asyncio.Semaphore(_TESTS_AT_ONCE)
 

@@ -12,7 +12,6 @@ from relay.operator.endpoints import oversight, viewing
 from relay.web.admin.access import Session
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import filters_in
-from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Pages, Templating
 
 Verb = Literal["disable", "enable"]
@@ -20,9 +19,9 @@ _FILTERS = ("search", "state")
 _SHOWN = 50
 
 
-def routes(service: AdminService, guard: Guard, templating: Templating) -> list[Route]:
+def routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of these pages, below /admin."""
-    pages = EndpointPages(service, guard, templating)
+    pages = EndpointPages(guard, templating)
     return [
         guard.get("/endpoints", pages.find, query=(*_FILTERS, "cursor")),
         guard.get("/endpoints/{name}", pages.endpoint),

@@ -1,0 +1,42 @@
+"""The database that a request is about. One set of handlers serves all databases, and each handler asks here."""
+
+import contextlib
+from collections.abc import Iterator
+from contextvars import ContextVar
+
+from relay.telemetry.log import DATABASE
+from relay.web.admin.service import AdminService
+
+_SERVICE = ContextVar[AdminService | None]("service", default=None)
+
+
+@contextlib.contextmanager
+def request_scope() -> Iterator[None]:
+    """Begins a request without a database. Its task may have inherited that of the connection's previous request."""
+    service, name = _SERVICE.set(None), DATABASE.set("")
+    try:
+        yield
+    finally:
+        DATABASE.reset(name)
+        _SERVICE.reset(service)
+
+
+def enter(service: AdminService) -> None:
+    """Chooses the database for the rest of the request."""
+    _SERVICE.set(service)
+    DATABASE.set(service.name)
+
+
+def database() -> str:
+    """Returns the name of the request's database; "" for a single database, and outside of any."""
+    return service.name if (service := _SERVICE.get()) else ""
+
+
+class InDatabase:
+    """The base of all handlers that read or change one database."""
+
+    @property
+    def _service(self) -> AdminService:
+        if (service := _SERVICE.get()) is None:
+            raise LookupError("the guard of this route chooses no database")
+        return service

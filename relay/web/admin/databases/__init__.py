@@ -1,0 +1,1 @@
+"""What the dashboard and the API have only with the section `databases`."""

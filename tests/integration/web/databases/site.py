@@ -1,0 +1,98 @@
+"""The dashboard and API of several databases on a real socket, in the tests' own loop."""
+
+import asyncio
+import contextlib
+import json
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+import psycopg
+
+from relay.config import load
+from relay.config.portal import PortalSection, resolve_portal
+from relay.operator.databases import Directory
+from relay.operator.pools import Pools
+from relay.runtime.startup import open_pool
+from relay.web.admin.access import SignOn
+from relay.web.admin.app import routes
+from relay.web.admin.databases.services import Services
+from relay.web.admin.local import LocalState
+from relay.web.admin.service import AdminService
+from relay.web.server import serve
+from tests.conftest import Connection
+from tests.integration.tenants.policy import POLICY
+from tests.integration.web.site import ALL_TOKENS, Site
+
+#: That of each database which does not answer.
+PASSWORD = "hunter2-of-the-database"
+
+
+@contextlib.asynccontextmanager
+async def site_of(
+    dsns: Mapping[str, str], *, base: str = "/admin", listed: Mapping[str, str] | None = None, timeout_s: float = 60
+) -> AsyncIterator[Site]:
+    """Serves these named databases, and the `listed` ones, while the context is open."""
+    named = {name: {"dsn": {"env": f"DSN_{number}"}} for number, name in enumerate(dsns)}
+    databases = {"named": named} | ({"listed": dict(listed)} if listed else {})
+    with tempfile.NamedTemporaryFile("w") as file:
+        json.dump({"database": {"connect_timeout_s": timeout_s}, "databases": databases}, file)
+        file.flush()
+        settings = load(Path(file.name), {f"DSN_{number}": dsn for number, dsn in enumerate(dsns.values())})
+    found, directory = Site(), Directory(lambda: settings)
+    await directory.refresh()
+    service = partial(
+        AdminService,
+        replica="relay-0-5e1f00d5",
+        destinations=found.destinations,
+        local=LocalState(found.tally, list),
+        endpoints=POLICY,
+        portal=resolve_portal(PortalSection(url="https://app.example/webhooks"), []),
+    )
+    pool = partial(open_pool, name="relay web", on_event_lost=print, pool_size=2, stays_connected=False)
+    pools = Pools(directory, pool)
+    services = Services(pools, service, "relay-0-5e1f00d5", has_endpoints=True)
+    async with pools.opened(), serve(routes(services, ALL_TOKENS, SignOn(), base), host="127.0.0.1", port=0) as port:
+        found.origin = f"http://127.0.0.1:{port}"
+        yield found
+
+
+@dataclass
+class Silent:
+    """A server that accepts connections, and never answers."""
+
+    dsn: str = ""
+    asked: asyncio.Event = field(default_factory=asyncio.Event)
+    connections: list[asyncio.StreamWriter] = field(default_factory=list)
+
+    def hang_up(self) -> None:
+        """Closes all connections so far."""
+        for each in self.connections:
+            each.close()
+
+
+@contextlib.asynccontextmanager
+async def silent_server() -> AsyncIterator[Silent]:
+    """Listens while the context is open."""
+    silent = Silent()
+
+    def accept(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        silent.connections.append(writer)
+        silent.asked.set()
+
+    server = await asyncio.start_server(accept, "127.0.0.1", 0)
+    silent.dsn = f"postgresql://relay:{PASSWORD}@127.0.0.1:{server.sockets[0].getsockname()[1]}/shop"
+    try:
+        yield silent
+    finally:
+        server.close()
+        silent.hang_up()
+
+
+@contextlib.asynccontextmanager
+async def connected(dsn: str) -> AsyncIterator[Connection]:
+    """Yields a connection in autocommit."""
+    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+        yield connection
