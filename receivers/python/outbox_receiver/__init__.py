@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 TOLERANCE_S = 300
 
-#: Creates the inbox. `received_entity` is needed only with `drop_older`.
+#: Creates the inbox. `received_entity` is needed only with `drop_older`. For an event that names its database, its
+#: `entity_key` is that name, the character U+001F, and the entity key.
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS received (
     key         text        PRIMARY KEY,
@@ -59,10 +60,11 @@ class SignatureError(ValueError):
 class Event:
     """A verified delivery. Only `key` and `body` are signed; the other fields are the relay's headers.
 
-    `sequence` orders the events of one `entity_key`; it is None by default at a tenant's endpoint, and if another
-    program than the relay sent the request. `redrive` says that a person sent the job again, out of order. `tenant` is
-    the job's tenant, which only configured destinations are told. `test` says that a person sent an example to a
-    tenant's endpoint: it has a real topic, so answer 2xx without an effect.
+    `sequence` orders the events of one `entity_key` and `database`; it is None by default at a tenant's endpoint, and
+    if another program than the relay sent the request. `redrive` says that a person sent the job again, out of order.
+    `tenant` is the job's tenant, and `database` the name of its database if the relay serves several; only configured
+    destinations are told these. `test` says that a person sent an example to a tenant's endpoint: it has a real topic,
+    so answer 2xx without an effect.
     """
 
     key: str
@@ -73,6 +75,7 @@ class Event:
     redrive: bool = False
     tenant: str | None = None
     test: bool = False
+    database: str | None = None
 
 
 def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> Event:
@@ -102,43 +105,53 @@ def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> E
         redrive=sent.get("relay-redrive") == "true",
         tenant=None if tenant is None else unquote(tenant),
         test=sent.get("relay-test") == "true",
+        database=sent.get("relay-database") or None,
     )
 
 
-def psycopg(event: Event, *, drop_older: bool = False) -> tuple[LiteralString, list[object]]:
+def psycopg(
+    event: Event, *, drop_older: bool = False, first_database: str | None = None
+) -> tuple[LiteralString, list[object]]:
     """Returns the arguments for `execute` of a sync or async psycopg connection, or of Django's cursor.
 
     The statement returns a row if the event is to be processed, and none if it is a copy. With `drop_older`, it also
     returns none if a later event of the entity was processed, unless an operator sent the older one again. An event
     without a `sequence` is only checked for being a copy.
 
+    Events of different databases are never compared. If this receiver had events of one database before that got a
+    name, pass the name as `first_database`: its events with and without the name are then compared with each other.
+
     Warning: after a restore or a failover, the sender's database can give new events lower numbers than earlier ones,
     and `drop_older` then drops them without an error. Its operator must run `relay advance-ids` to prevent that.
     """
-    statement, values = _insert(event, drop_older=drop_older)
+    statement, values = _insert(event, drop_older=drop_older, first_database=first_database)
     return statement.format("%s", "%s", "%s", "%s"), values
 
 
-def asyncpg(event: Event, *, drop_older: bool = False) -> tuple[object, ...]:
+def asyncpg(event: Event, *, drop_older: bool = False, first_database: str | None = None) -> tuple[object, ...]:
     """Returns the arguments for asyncpg's `fetchrow`; the row is that of `psycopg`."""
-    statement, values = _insert(event, drop_older=drop_older)
+    statement, values = _insert(event, drop_older=drop_older, first_database=first_database)
     return statement.format("$1", "$2", "$3", "$4"), *values
 
 
-def sqlalchemy(event: Event, *, drop_older: bool = False) -> "tuple[TextClause, dict[str, object]]":
+def sqlalchemy(
+    event: Event, *, drop_older: bool = False, first_database: str | None = None
+) -> "tuple[TextClause, dict[str, object]]":
     """Returns the arguments for `execute` of SQLAlchemy, sync or async; the row is that of `psycopg`."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    statement, values = _insert(event, drop_older=drop_older)
+    statement, values = _insert(event, drop_older=drop_older, first_database=first_database)
     names = ("key", "entity_key", "sequence", "redrive")
     clause = text(statement.format(":key", ":entity_key", ":sequence", ":redrive"))
     return clause, dict(zip(names, values, strict=False))
 
 
-def _insert(event: Event, *, drop_older: bool) -> tuple[LiteralString, list[object]]:
+def _insert(event: Event, *, drop_older: bool, first_database: str | None) -> tuple[LiteralString, list[object]]:
     if not drop_older or event.entity_key is None or event.sequence is None:
         return _INSERT, [event.key]
-    return _INSERT_NEWEST, [event.key, event.entity_key, event.sequence, event.redrive]
+    # The database is a part of the key and not a column, so that existing tables need no migration.
+    entity = event.entity_key if event.database in {None, first_database} else f"{event.database}\x1f{event.entity_key}"
+    return _INSERT_NEWEST, [event.key, entity, event.sequence, event.redrive]
 
 
 def _keys(secrets: Iterable[str]) -> list[bytes]:

@@ -102,3 +102,42 @@ def test_an_older_event_is_dropped_only_where_its_order_counts(
     ):
         receive(connection, event, process)
     assert effects(connection) == ["b", "of another entity", "of no entity", "sent again by an operator"]
+
+
+def of(database: str | None, sequence: int) -> Event:
+    """An event of the entity order-1, whose key is its database and its number."""
+    return Event(f"{database} {sequence}", b"", "t", "order-1", sequence, database=database)
+
+
+@pytest.mark.parametrize("receive", ["receive_newest", "receive_newest_of_several"])
+def test_events_of_different_databases_never_drop_each_other(
+    page: dict[str, Any], connection: psycopg.Connection[Any], receive: str
+) -> None:
+    for event in (of(None, 70), of("north", 90), of("south", 5), of("west", 5), of("south", 4), of("north", 80)):
+        page[receive](connection, event, process)
+    assert set(effects(connection)) == {"None 70", "north 90", "south 5", "west 5"}
+
+
+def test_stored_numbers_count_for_the_first_database_with_and_without_its_name(
+    page: dict[str, Any], connection: psycopg.Connection[Any]
+) -> None:
+    connection.execute("INSERT INTO received_entity VALUES ('order-1', 5)")  # as every release writes it
+    for event in (of("north", 4), of("south", 1), of("north", 7), of(None, 6), of(None, 9), of("north", 8)):
+        page["receive_newest_of_several"](connection, event, process)
+    assert set(effects(connection)) == {"south 1", "north 7", "None 9"}
+
+
+def test_stored_numbers_drop_no_event_of_a_database_that_may_be_another(
+    page: dict[str, Any], connection: psycopg.Connection[Any]
+) -> None:
+    connection.execute("INSERT INTO received_entity VALUES ('order-1', 5)")
+    for event in (of("south", 1), of(None, 4)):
+        page["receive_newest"](connection, event, process)
+    assert effects(connection) == ["south 1"]
+
+
+def test_every_driver_compares_the_same_rows() -> None:
+    for event in (of("north", 1), of("south", 1)):
+        _, values = outbox.psycopg(event, drop_older=True, first_database="north")
+        assert list(outbox.asyncpg(event, drop_older=True, first_database="north")[1:]) == values
+        assert list(outbox.sqlalchemy(event, drop_older=True, first_database="north")[1].values()) == values

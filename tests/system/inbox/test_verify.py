@@ -39,6 +39,12 @@ def test_the_tenant_is_decoded() -> None:
     assert outbox.verify(signed() | {"Relay-Tenant": "Zo%C3%AB%20100%25"}, JOB.body, [SECRET]).tenant == "Zoë 100%"
 
 
+def test_the_database_is_read_but_not_signed() -> None:
+    sent = signed(replace(JOB, database="north"))
+    assert outbox.verify(sent, JOB.body, [SECRET]).database == "north"
+    assert outbox.verify(sent | {"Relay-Database": "south"}, JOB.body, [SECRET]).database == "south"
+
+
 def test_a_request_to_an_endpoint_is_only_checked_for_being_a_copy() -> None:
     sent = signed()
     del sent["Relay-Sequence"]
