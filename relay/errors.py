@@ -45,6 +45,10 @@ class NotFoundError(RelayError):
     """The tenant has no such endpoint or job. The text is the same if another tenant has it."""
 
 
+class UnknownDestinationError(RelayError):
+    """A destination is neither configured nor registered in this database."""
+
+
 class AllowanceError(RelayError):
     """A tenant has started as many tests or resends as it may. It may start more in `retry_after_s` seconds."""
 

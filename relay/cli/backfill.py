@@ -6,8 +6,10 @@ from datetime import datetime, timedelta
 import click
 
 from relay.cli import output
+from relay.cli.databases import one_database
 from relay.cli.options import all_of, complete_destination, json_option, since_option, topic_option, why_option
-from relay.cli.runner import actor, async_command, load_settings, open_database, remark, stop_on_signal
+from relay.cli.runner import actor, async_command, open_database, stop_on_signal
+from relay.cli.voice import addressed, remark
 from relay.config import Settings
 from relay.errors import RelayError
 from relay.operator.backfill import Backfiller
@@ -38,7 +40,8 @@ class _Copied:
         if self.late:
             text += f"; {self.late:,} of them out of order, with Relay-Redrive: true"
         if self.paused_why is not None:
-            text += f"; it stays paused: {escaped(self.paused_why)}; `relay resume {name}` resumes deliveries"
+            resume = addressed(f"`relay resume {name}` resumes deliveries")
+            text += f"; it stays paused: {escaped(self.paused_why)}; {resume}"
         return text
 
 
@@ -84,7 +87,7 @@ async def backfill(
     """
     if abort == (source is not None) or (abort and (topic or since or force)):
         raise click.UsageError("pass --from, or --abort without a selection")
-    settings = load_settings(context)
+    settings = await one_database(context)
     if source is None:
         await _abort(settings, new, why=why, as_json=as_json)
         return

@@ -7,7 +7,9 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.runner import load_settings, open_database, remark, report_on_error, require_confirmation, stop_on_signal
+from relay.cli.databases import one_database
+from relay.cli.runner import open_database, report_on_error, require_confirmation, stop_on_signal
+from relay.cli.voice import remark
 from relay.config import Settings
 from relay.database.connection.pool import Database
 from relay.model.endpoint import ALL_ENDPOINTS
@@ -83,7 +85,7 @@ async def change_jobs(
 ) -> int:
     """Calls `method` of `kind` for the selected jobs; returns 5 if some of them were refused or locked."""
     require_confirmation(dry_run=dry_run, yes=yes)
-    settings = load_settings(context)
+    settings = await one_database(context)
     async with open_database(settings) as database:
         event = "discarded" if selected.get("discard_reason") else "died" if kind is DeadLetters else "inserted"
         selection, time_range = await announce_range(database, Selection(**selected), event)

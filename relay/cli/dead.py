@@ -1,13 +1,17 @@
 """The commands for dead letters."""
 
 import functools
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
+from relay.cli.databases import one_database
 from relay.cli.job_output import dead_letter_text, dead_letters_text
+from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -20,9 +24,12 @@ from relay.cli.options import (
     tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.voice import addressed
+from relay.config import Settings
 from relay.model.discard import REVOCABLE_REASONS
 from relay.operator.dead_letters import DeadLetters
 from relay.operator.selection import Selection
+from relay.rules.operations.summary import JobSummary
 
 _FILTER_OPTIONS = (tenant_option, *filter_options("Died"), error_option)
 _CHANGE_OPTIONS = (
@@ -43,26 +50,31 @@ def dead() -> None:
 @click.option("--limit", default=100, show_default=True, type=click.IntRange(min=1), help="List at most this many.")
 @json_option
 @async_command
-async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> None:
+async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> int:
     """List dead letters by destination and id, with their last error. BEHIND counts the jobs that wait for each.
 
     The dead jobs of endpoints are listed only with --tenant, or if --destination is one endpoint or `ep.*` for all.
+    Of several databases, --limit applies to each.
 
     \b
     Example: relay dead list --destination billing --since 2h --error "503"
     """
-    settings = load_settings(context)
-    async with open_database(settings) as database:
-        selection, time_range = await announce_range(database, Selection(**filters), "died")
-        dead_letters = DeadLetters(database, actor=actor(), max_ages_s=settings.max_ages_s())
-        await check_destination(database, dead_letters, selection, settings)
-        remark_on_endpoints(selection, settings)
-        found = await dead_letters.find(selection)
-    if as_json:
-        for job in found:
-            click.echo(output.as_json(job, time_range))
-    else:
-        click.echo(dead_letters_text(found, limit=filters["limit"]))
+    counts = list[int]()
+
+    async def read(settings: Settings) -> Found[JobSummary]:
+        async with open_database(settings) as database:
+            selection, time_range = await announce_range(database, Selection(**filters), "died")
+            dead_letters = DeadLetters(database, actor=actor(), max_ages_s=settings.max_ages_s())
+            await check_destination(database, dead_letters, selection, settings)
+            remark_on_endpoints(selection, settings)
+            jobs = await dead_letters.find(selection)
+        counts.append(len(jobs))
+        return Found(jobs, time_range)
+
+    def text(jobs: Sequence[JobSummary]) -> str:
+        return dead_letters_text(jobs, reached=filters["limit"] if filters["limit"] in counts else None)
+
+    return await print_list(context, load_settings(context), read, text, as_json=as_json)
 
 
 @dead.command()
@@ -75,10 +87,11 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     \b
     Example: relay dead show 4711
     """
-    settings = load_settings(context)
+    settings = await one_database(context)
     budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await DeadLetters(database, actor=actor()).show(job_id, budgets=budgets)
+    shown = replace(shown, why=addressed(shown.why))
     click.echo(output.as_json(shown) if as_json else dead_letter_text(shown))
 
 

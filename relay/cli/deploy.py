@@ -1,15 +1,17 @@
-"""The commands of a deployment: `migrate`, `sync` and `check`."""
+"""The commands of a deployment: `migrate` and `sync`."""
 
 import click
 
 from relay.cli import output
-from relay.cli.options import json_option
-from relay.cli.runner import actor, async_command, load_settings, open_database, remark
+from relay.cli.databases import covers_all, work_on_all
+from relay.cli.options import json_option, skip_unreachable_option
+from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.voice import addressed, remark, say
+from relay.config import Settings
 from relay.database.schema import migrate as migrations
 from relay.database.schema import upgrade
 from relay.errors import ConfigError
-from relay.operator import check as checks
-from relay.operator.registry import Destinations
+from relay.operator.registry import Destinations, Synced
 from relay.text.escaping import escaped
 
 
@@ -17,8 +19,9 @@ from relay.text.escaping import escaped
 @click.option("--check", "only_check", is_flag=True, help="Change nothing; exit with 1 if the schema differs.")
 @click.option("--sql", is_flag=True, help="Print the migrations for another tool to apply; needs no database.")
 @click.option("--after", default=0, metavar="N", help="With --sql: only migrations numbered above N.")
+@skip_unreachable_option
 @async_command
-async def migrate(context: click.Context, *, only_check: bool, sql: bool, after: int) -> int:
+async def migrate(context: click.Context, *, only_check: bool, sql: bool, after: int, skip_unreachable: bool) -> int:
     """Migrate the database to this version's schema. Several processes may run it at the same time.
 
     The database user must own schema outbox, or be allowed to create it and the roles outbox_producer, outbox_relay
@@ -31,25 +34,30 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
     if sql:
         click.echo(upgrade.script(after), nl=False)
         return 0
-    settings = load_settings(context)
-    dsn = settings.database.current_dsn()
-    if only_check:
-        comparison = await migrations.compare(dsn, endpoints=settings.endpoints.is_present)
-        click.echo(comparison.sentence)
-        return 0 if comparison.verdict == "same" else 1
+    work = _compare if only_check else _migrate
+    return await work_on_all(context, load_settings(context), work, skip_unreachable=skip_unreachable)
+
+
+async def _compare(settings: Settings) -> int:
+    comparison = await migrations.compare(settings.database.current_dsn(), endpoints=settings.endpoints.is_present)
+    say(addressed(comparison.sentence))
+    return 0 if comparison.verdict == "same" else 1
+
+
+async def _migrate(settings: Settings) -> None:
     await migrations.migrate(
-        dsn,
+        settings.database.current_dsn(),
         endpoints=settings.endpoints.is_present,
-        tell=lambda text: click.echo("\n".join(map(escaped, text.split("\n")))),
+        tell=lambda text: say("\n".join(map(escaped, text.split("\n")))),
     )
-    return 0
 
 
 @click.command()
 @click.option("--retire", multiple=True, metavar="NAME", help="Stop routing to a destination that was removed.")
+@skip_unreachable_option
 @json_option
 @async_command
-async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool) -> int:
+async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreachable: bool, as_json: bool) -> int:
     """Register the configured destinations, so that new jobs are routed to them.
 
     Run it at each deploy: replicas do not register their destinations. It changes nothing if the registry has a higher
@@ -65,13 +73,29 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
         raise ConfigError(
             "destinations: none is configured; the configuration file is --config, RELAY_CONFIG or ./relay.yaml"
         )
-    async with open_database(settings) as database:
-        registry = Destinations(database, actor=actor())
-        synced = await registry.sync(
-            destinations, generation=settings.registry.generation, retire=retire, endpoints=policy
-        )
-        served = await registry.served()
-    click.echo(output.as_json(synced) if as_json else output.sync_text(synced))
+    several, known = covers_all(context, settings), set[str]()
+
+    async def work(own: Settings) -> int:
+        async with open_database(own) as database:
+            registry, unwanted = Destinations(database, actor=actor()), retire
+            if several and retire:
+                # A database that joined later may never have had the destination.
+                here = {*own.destinations, *(each.name for each in await registry.registered())}
+                unwanted = tuple(name for name in retire if name in here)
+                known.update(unwanted)
+            generation = own.registry.generation
+            synced = await registry.sync(destinations, generation=generation, retire=unwanted, endpoints=policy)
+            return _report_sync(synced, await registry.served(), as_json=as_json)
+
+    code = await work_on_all(context, settings, work, skip_unreachable=skip_unreachable)
+    if several and (unknown := sorted(set(retire) - known)):
+        remark(f"{', '.join(unknown)}: not retired, since none of the databases that were synced has registered it")
+        return code or 5
+    return code
+
+
+def _report_sync(synced: Synced, served: set[str] | None, *, as_json: bool) -> int:
+    output.print_result(synced, output.sync_text(synced), json=as_json)
     for name in synced.registered:
         if served is not None and name not in served:
             remark(
@@ -82,23 +106,3 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], as_json: bool
         reason = "another session holds its row lock in outbox.destination; try again"
         remark(f"{name} was not changed: {reason}")
     return 5 if synced.locked else 0
-
-
-@click.command()
-@click.option("--schema", is_flag=True, help="Also compare schema outbox with what the migrations create.")
-@json_option
-@async_command
-async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
-    """Find what would keep a replica from working, and say how to fix it.
-
-    Checks the configuration, the database, its schema and privileges, clocks and LISTEN, and that the running replicas
-    have every registered destination. Exits with 1 if there is a fault, with 0 if there are only warnings.
-
-    \b
-    Example: relay check --json | jq -r 'select(.level != "ok") | .sentence'
-    """
-    faults = 0
-    async for finding in checks.check(context.obj, compare_schema=schema):
-        faults += finding.level == "fault"
-        click.echo(output.as_json(finding) if as_json else output.finding_text(finding))
-    return 1 if faults else 0

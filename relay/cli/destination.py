@@ -3,6 +3,7 @@
 import click
 
 from relay.cli import output
+from relay.cli.databases import one_database, work_on_all
 from relay.cli.options import (
     all_of,
     by_option,
@@ -13,7 +14,9 @@ from relay.cli.options import (
     not_blank,
     why_option,
 )
-from relay.cli.runner import async_command, load_settings, open_database, remark
+from relay.cli.runner import async_command, load_settings, open_database
+from relay.cli.voice import remark, say
+from relay.config import Settings
 from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
 from relay.operator.registry import Destinations
@@ -37,7 +40,7 @@ async def ping(
     """
     from relay.operator import ping as sending  # noqa: PLC0415 - see relay.cli.serve.run
 
-    settings = load_settings(context)
+    settings = await one_database(context)
     if dry_run:
         request = sending.request(settings.resolved_destinations(), destination, settings.database.name)
         click.echo(output.as_json(request) if as_json else request.text)
@@ -66,7 +69,7 @@ async def ping(
 @async_command
 async def pause(
     context: click.Context, *, destination: str, why: str, for_s: float | None, dry_run: bool, by: str
-) -> None:
+) -> int:
     """Stop every replica from sending to DESTINATION. Its jobs wait, and no attempt is charged.
 
     This replaces the reason and the end of an earlier pause: without --for, the pause lasts until `relay resume`.
@@ -74,15 +77,18 @@ async def pause(
     \b
     Example: relay pause billing --for 2h --why "their maintenance"
     """
-    settings = load_settings(context)
-    async with open_database(settings) as database:
-        registry = Destinations(database, actor=by)
-        await registry.refuse_unknown(destination, settings.destinations)
-        if dry_run:
-            click.echo(escaped((await registry.forecast(destination, "pause")).sentence))
-            return
-        paused = await registry.pause(destination, why, for_s=for_s)
-    click.echo(output.paused_text(destination, paused))
+
+    async def work(settings: Settings) -> None:
+        async with open_database(settings) as database:
+            registry = Destinations(database, actor=by)
+            await registry.refuse_unknown(destination, settings.destinations)
+            if dry_run:
+                say(escaped((await registry.forecast(destination, "pause")).sentence))
+                return
+            paused = await registry.pause(destination, why, for_s=for_s)
+        say(output.paused_text(destination, paused))
+
+    return await work_on_all(context, load_settings(context), work)
 
 
 @click.command()
@@ -92,7 +98,7 @@ async def pause(
 @async_command
 async def resume(
     context: click.Context, *, destination: str, now: bool, dry_run: bool, by: str, why: str | None
-) -> None:
+) -> int:
     """Let every replica send to DESTINATION again.
 
     With --now, each replica sends one request within 5 s, even if its circuit breaker is open or the receiver asked for
@@ -101,13 +107,16 @@ async def resume(
     \b
     Example: relay resume --now billing
     """
-    settings = load_settings(context)
-    async with open_database(settings) as database:
-        registry = Destinations(database, actor=by)
-        await registry.refuse_unknown(destination, settings.destinations)
-        if dry_run:
-            click.echo(escaped((await registry.forecast(destination, "resume", now=now)).sentence))
-            return
-        was_paused = await registry.resume(destination, now=now, why=why)
-    probes = "; every replica sends it a request within 5 s" if now else ""
-    click.echo(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")
+
+    async def work(settings: Settings) -> None:
+        async with open_database(settings) as database:
+            registry = Destinations(database, actor=by)
+            await registry.refuse_unknown(destination, settings.destinations)
+            if dry_run:
+                say(escaped((await registry.forecast(destination, "resume", now=now)).sentence))
+                return
+            was_paused = await registry.resume(destination, now=now, why=why)
+        probes = "; every replica sends it a request within 5 s" if now else ""
+        say(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")
+
+    return await work_on_all(context, load_settings(context), work)

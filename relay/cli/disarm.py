@@ -3,8 +3,10 @@
 import click
 
 from relay.cli import output
+from relay.cli.databases import one_database
 from relay.cli.options import dry_run_option, json_option, why_option
-from relay.cli.runner import actor, async_command, load_settings, open_database, remark
+from relay.cli.runner import actor, async_command, open_database
+from relay.cli.voice import addressed, remark
 from relay.operator import disarming
 from relay.text.counts import counted
 from relay.text.escaping import escaped
@@ -32,7 +34,7 @@ async def disarm_copy(
     \b
     Example: relay --config staging.yaml disarm-copy shop_staging --dry-run
     """
-    async with open_database(load_settings(context)) as database:
+    async with open_database(await one_database(context)) as database:
         disarmed = await disarming.disarm_copy(
             database, name, dry_run=dry_run, despite_sessions=despite_sessions, actor=actor(), why=why, tell=remark
         )
@@ -48,4 +50,4 @@ def _sentence(disarmed: disarming.Disarmed) -> str:
     )
     if disarmed.dry_run:
         return f"would delete {counts}"
-    return f"deleted {counts}; run `relay sync` with this environment's configuration"
+    return addressed(f"deleted {counts}; run `relay sync` with this environment's configuration")

@@ -6,8 +6,11 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range
+from relay.cli.databases import work_on_all
 from relay.cli.options import all_of, destination_argument, json_option, since_option, topic_option
 from relay.cli.runner import async_command, load_settings, open_database
+from relay.cli.voice import say
+from relay.config import Settings
 from relay.config.filter_text import read_filter
 from relay.operator.filter_trial import Trial, try_filter
 from relay.operator.registry import Destinations
@@ -35,7 +38,7 @@ async def filter_trial(
     since: datetime | timedelta | None,
     limit: int,
     as_json: bool,
-) -> None:
+) -> int:
     """Say which of the newest jobs of DESTINATION a filter would discard, and change nothing.
 
     It reads jobs in any status. With --json, it prints the ids of all that it has tried.
@@ -46,14 +49,21 @@ async def filter_trial(
     settings = load_settings(context)
     own = settings.destinations.get(destination)
     payload_filter = read_filter("--filter", written) if written is not None else own.filter if own else None
-    async with open_database(settings) as database:
-        await Destinations(database).refuse_unknown(destination, settings.destinations)
-        if payload_filter is None:
-            raise click.UsageError(f"{destination} has no filter in this configuration; pass one with --filter")
-        asked = Selection(destination=destination, topic=topic, since=since)
-        selection, time_range = await announce_range(database, asked, "inserted")
-        trial = await try_filter(database, payload_filter, selection, most=limit)
-    click.echo(output.as_json(trial, time_range) if as_json else _text(trial))
+
+    async def work(chosen: Settings) -> None:
+        async with open_database(chosen) as database:
+            await Destinations(database).refuse_unknown(destination, chosen.destinations)
+            if payload_filter is None:
+                raise click.UsageError(f"{destination} has no filter in this configuration; pass one with --filter")
+            asked = Selection(destination=destination, topic=topic, since=since)
+            selection, time_range = await announce_range(database, asked, "inserted")
+            trial = await try_filter(database, payload_filter, selection, most=limit)
+        if as_json:
+            click.echo(output.as_json(trial, time_range))
+        else:
+            say(_text(trial))
+
+    return await work_on_all(context, settings, work)
 
 
 def _text(trial: Trial) -> str:

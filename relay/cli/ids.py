@@ -3,8 +3,9 @@
 import click
 
 from relay.cli import output
+from relay.cli.databases import one_database
 from relay.cli.options import json_option, why_option
-from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.runner import actor, async_command, open_database
 from relay.operator import ids
 
 _AHEAD = (
@@ -36,7 +37,7 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     \b
     Example: relay advance-ids --why "restored the backup of last night"
     """
-    async with open_database(load_settings(context)) as database:
+    async with open_database(await one_database(context)) as database:
         advanced = await ids.advance_ids(database, past=past, actor=actor(), why=why)
     sentence = f"new jobs get ids above {advanced.to_id}; the sequence was at {advanced.from_id}"
     click.echo(output.as_json(advanced) if as_json else sentence)

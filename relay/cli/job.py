@@ -1,13 +1,17 @@
 """The commands for jobs in any status."""
 
 import functools
+from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
+from relay.cli.databases import one_database
 from relay.cli.job_output import job_text, jobs_text
+from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -20,13 +24,15 @@ from relay.cli.options import (
     not_blank,
     tenant_option,
 )
-from relay.cli.runner import actor, async_command, load_settings, open_database, remark
+from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.voice import SUBJECT, addressed
+from relay.config import Settings
 from relay.model.discard import ALL_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.cancellation import WaitingJobs
 from relay.operator.erasure import Erasure
 from relay.operator.jobs import REACH, Jobs
-from relay.operator.listing import SORTS, STATUS_FILTERS, list_jobs, parse_cursor
+from relay.operator.listing import SORTS, STATUS_FILTERS, JobPage, ListedJob, list_jobs, parse_cursor
 from relay.operator.registry import Destinations
 from relay.operator.retries import Retries
 from relay.operator.selection import IndexPosition, Selection
@@ -60,10 +66,11 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     \b
     Example: relay job show 4711
     """
-    settings = load_settings(context)
+    settings = await one_database(context)
     budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await Jobs(database, actor=actor()).show(id_or_key, by_key=by_key, budgets=budgets, content=content)
+    shown = [replace(each, why=addressed(each.why)) for each in shown]
     click.echo("\n\n".join(map(job_text, shown)) if not as_json else "\n".join(map(output.as_json, shown)))
 
 
@@ -83,7 +90,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
 @click.option("--cursor", "after", callback=_position, help="Continue where an earlier list ended.")
 @json_option
 @async_command
-async def list_(context: click.Context, /, *, limit: int, as_json: bool, **options: Any) -> None:
+async def list_(context: click.Context, /, *, limit: int, as_json: bool, **options: Any) -> int:
     """List jobs in any status, the newest first.
 
     With --status, jobs come in the order of its index: pending ones as they are claimed, others by destination, entity
@@ -92,6 +99,7 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     continues the list.
 
     --destination 'ep.*' lists the jobs of all endpoints. With --tenant, one call examines 2,500 jobs of that tenant.
+    Of several databases, --limit applies to each.
 
     \b
     Example: relay job list --tenant acme --entity acme/order-42
@@ -101,32 +109,38 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     if how["payload"] and options["since"] is None:
         raise click.UsageError("--payload needs --since: payloads have no index")
     settings = load_settings(context)
-    async with open_database(settings) as database:
-        selection, time_range = await announce_range(database, Selection(**options), "inserted")
-        try:
-            page = await list_jobs(database, selection, most=limit, **how)
-        except ValueError as error:
-            raise click.UsageError(str(error)) from error
-        if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
-            await Destinations(database).refuse_unknown_filter(options["destination"], settings.destinations)
-    if as_json:
-        for each in page.jobs:
-            click.echo(output.as_json(each, time_range))
-    else:
-        click.echo(jobs_text(page.jobs))
+    if how["after"] is not None:
+        await one_database(context, settings)
+
+    async def read(own: Settings) -> Found[ListedJob]:
+        async with open_database(own) as database:
+            selection, time_range = await announce_range(database, Selection(**options), "inserted")
+            try:
+                page = await list_jobs(database, selection, most=limit, **how)
+            except ValueError as error:
+                raise click.UsageError(str(error)) from error
+            if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
+                await Destinations(database).refuse_unknown_filter(options["destination"], own.destinations)
+        return Found(page.jobs, time_range, list(_remarks_on(page, selection, payloads=bool(how["payload"]))))
+
+    return await print_list(context, settings, read, jobs_text, as_json=as_json)
+
+
+def _remarks_on(page: JobPage, selection: Selection, *, payloads: bool) -> Iterator[str]:
     dead_of_endpoints = any(each.status == "dead" and is_endpoint(each.destination or "") for each in page.jobs)
     if dead_of_endpoints and selection.tenant is None and selection.one_destination is None:
-        remark(
+        yield (
             "`relay dead redrive` and `relay dead discard` leave out the dead jobs of endpoints, "
             "unless IDs, --tenant or --destination name them"
         )
-    if how["payload"]:
-        remark(f"{counted(page.payloads, 'payload')} examined")
+    if payloads:
+        yield f"{counted(page.payloads, 'payload')} examined"
     if page.cursor is not None:
         reason = "there are more" if page.complete else "not all jobs were examined"
-        remark(f"{reason}; continue with --cursor {page.cursor}")
+        database = f"--database {name} " if (name := SUBJECT.get().database) else ""
+        yield f"{reason}; continue with {database}--cursor {page.cursor}"
     elif not page.complete:
-        remark(f"finished jobs were searched only among the newest {REACH:,}")
+        yield f"finished jobs were searched only among the newest {REACH:,}"
 
 
 @job.command()
@@ -185,7 +199,7 @@ async def cancel(
         return await change_jobs(
             context, WaitingJobs, WaitingJobs.cancel, dry_run=dry_run, by=by, why=why, as_json=as_json, **options
         )
-    async with open_database(load_settings(context)) as database:
+    async with open_database(await one_database(context)) as database:
         cancelled = await Jobs(database, actor=by).cancel(job_id, why, dry_run=dry_run)
     text = f"is {cancelled.was}, and would be cancelled" if dry_run else f"cancelled; it was {cancelled.was}"
     click.echo(output.as_json(cancelled) if as_json else f"job {job_id} {text}")

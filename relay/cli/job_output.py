@@ -122,11 +122,11 @@ def _endpoint_text(destination: str | None, endpoint: EndpointLabel | None) -> s
     return endpoint.description or endpoint.host
 
 
-def dead_letters_text(jobs: Sequence[JobSummary], *, limit: int) -> str:
-    """The table of `relay dead list`."""
+def dead_letters_text(jobs: Sequence[JobSummary], *, reached: int | None) -> str:
+    """The table of `relay dead list`. `reached` is its limit, if a database has returned so many."""
     head = ("ID", "DESTINATION", "TOPIC", "ENTITY", "DEAD SINCE", "ATTEMPTS", "BEHIND", "ERROR")
     lines = _jobs_table(head, [_dead_letter_row(each) for each in jobs], jobs) if jobs else []
-    more = f"; there may be more: try --limit {10 * limit}" if len(jobs) == limit else ""
+    more = f"; there may be more: try --limit {10 * reached}" if reached else ""
     return "\n".join([*lines, f"{counted(len(jobs), 'dead letter')}{more}"])
 
 

@@ -9,6 +9,7 @@
 | 4    | the database schema is missing, or this version cannot use it                                           |
 | 5    | refused, in whole or in part; standard error says why                                                   |
 | 6    | standard output cannot be written; the command may have taken effect                                    |
+| 7    | a command for several databases missed some, or their list has a fault; standard error names them       |
 | 130  | interrupted; commands for many jobs print how many they changed                                         |
 | 141  | the pipe of standard output was closed                                                                  |
 """
@@ -21,9 +22,10 @@ import click
 
 from relay import __version__
 from relay.cli.backfill import backfill
+from relay.cli.check import check
 from relay.cli.dead import dead
 from relay.cli.demo import demo
-from relay.cli.deploy import check, migrate, sync
+from relay.cli.deploy import migrate, sync
 from relay.cli.destination import pause, ping, resume
 from relay.cli.disarm import disarm_copy
 from relay.cli.endpoint import endpoint
@@ -32,6 +34,7 @@ from relay.cli.ids import advance_ids
 from relay.cli.job import job
 from relay.cli.listen import listen
 from relay.cli.observe import operations, status, tail
+from relay.cli.options import database_option
 from relay.cli.replay import replay
 from relay.cli.route import route
 from relay.cli.runner import fail
@@ -123,6 +126,19 @@ def _accept_config(command: click.Command) -> None:
 
 
 _accept_config(main)
+
+
+def _accept_database(command: click.Command) -> None:
+    """Adds `--database` to `command` and those below it."""
+    if not isinstance(command, click.Group) or command.invoke_without_command:
+        database_option(command)
+    for each in command.commands.values() if isinstance(command, click.Group) else ():
+        _accept_database(each)
+
+
+for _command in _COMMANDS:
+    if _command not in {run, portal, demo, listen}:
+        _accept_database(_command)
 
 
 def invoke() -> NoReturn:

@@ -1,15 +1,17 @@
 """Arguments and options that several commands share."""
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
 
+from relay.cli.databases import CHOSEN
 from relay.cli.runner import actor
-from relay.config import load
+from relay.cli.voice import SUBJECT, Subject
+from relay.config import Settings, load
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID
 from relay.model.discard import DiscardReason
@@ -50,15 +52,37 @@ def duration(context: click.Context, parameter: click.Parameter, value: str | No
         raise click.BadParameter(str(error), context, parameter) from error
 
 
-def complete_destination(context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    """Returns the configured destinations that begin with `incomplete`, for the shell."""
-    try:
-        configured = load(context.obj or context.find_root().params.get("config")).destinations
-    except (RelayError, OSError):
-        return []
-    return [CompletionItem(name) for name in sorted(configured) if name.startswith(incomplete)]
+def _completions(names: Callable[[Settings], Iterable[str]]) -> Callable[..., list[CompletionItem]]:
+    """Returns a function that completes a word with these names of the configuration, for the shell."""
+
+    def complete(context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
+        try:
+            settings = load(context.obj or context.find_root().params.get("config"))
+        except (RelayError, OSError):
+            return []
+        return [CompletionItem(name) for name in sorted(names(settings)) if name.startswith(incomplete)]
+
+    return complete
 
 
+def _choose_database(context: click.Context, parameter: click.Parameter, name: str | None) -> None:
+    if name is not None:
+        context.meta[CHOSEN] = not_blank(context, parameter, name)
+        SUBJECT.set(Subject(name))
+
+
+complete_destination = _completions(lambda settings: settings.destinations)
+database_option = click.option(
+    "--database",
+    metavar="NAME",
+    expose_value=False,
+    callback=_choose_database,
+    shell_complete=_completions(lambda settings: settings.databases.named),
+    help="Of several databases, use this one.",
+)
+skip_unreachable_option = click.option(
+    "--skip-unreachable", is_flag=True, help="Of several databases, name those that do not answer, but exit with 0."
+)
 destination_argument = click.argument("destination", shell_complete=complete_destination)
 destination_option = click.option(
     "--destination", metavar="NAME", shell_complete=complete_destination, help="Only for this destination."

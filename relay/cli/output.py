@@ -1,12 +1,13 @@
 """Formats results: aligned tables and sentences for people, one JSON object per line for machines."""
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from relay.cli.voice import SUBJECT, addressed, say
 from relay.operator.audit import Operation
 from relay.operator.check.finding import Finding
 from relay.operator.registry import Paused, Synced
@@ -23,15 +24,30 @@ if TYPE_CHECKING:
 _COLOURS = {"ok": "green", "warning": "yellow", "fault": "red"}
 
 
-def as_json(value: Any, time_range: TimeRange | None = None) -> str:
+def as_json(value: Any, time_range: TimeRange | None = None, *, database: str = "") -> str:
     """Returns a dataclass as JSON on one line, with times in ISO 8601 (UTC) and durations in seconds.
 
-    The range that selected it, if any, is added as `range`.
+    The range that selected it, if any, is added as `range`. One of several databases is added as `database`; by default
+    that on which the task works.
     """
     fields = dataclasses.asdict(value)
     if time_range is not None:
         fields["range"] = dataclasses.asdict(time_range)
+    name = database or SUBJECT.get().database
+    return json_line({"database": name} | fields if name else fields)
+
+
+def json_line(fields: Mapping[str, object]) -> str:
+    """Returns these fields as `as_json` writes them."""
     return printable_json(write_json(fields, default=_json_value, ensure_ascii=False))
+
+
+def print_result(value: Any, text: str, *, json: bool) -> None:
+    """Prints a dataclass as JSON, or else its text for people."""
+    if json:
+        click.echo(as_json(value))
+    else:
+        say(text)
 
 
 def _json_value(value: object) -> str:
@@ -59,7 +75,7 @@ def sync_text(synced: Synced) -> str:
     ]
     lines += [each.sentence for each in synced.left]
     lines += [each.sentence for each in synced.inherited]
-    return "\n".join(lines)
+    return addressed("\n".join(lines))
 
 
 def paused_text(destination: str, paused: Paused) -> str:
@@ -70,7 +86,7 @@ def paused_text(destination: str, paused: Paused) -> str:
         parts.append("its backfill does not end this pause, and nothing is sent before the backfill ends")
     if paused.changed and paused.earlier_why is not None:
         parts.append(f"this replaces the earlier pause: {escaped(paused.earlier_why)}")
-    return "; ".join([*parts, f"`relay resume {destination}` resumes deliveries"])
+    return "; ".join([*parts, addressed(f"`relay resume {destination}` resumes deliveries")])
 
 
 def capped(number: int, cap: int) -> str:

@@ -6,6 +6,8 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range
+from relay.cli.databases import one_database
+from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     all_of,
     by_option,
@@ -16,15 +18,11 @@ from relay.cli.options import (
     yes_option,
 )
 from relay.cli.replay_output import plan_text, replay_text, replays_text
-from relay.cli.runner import (
-    async_command,
-    load_settings,
-    open_database,
-    remark,
-    require_confirmation,
-)
+from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
+from relay.cli.voice import remark
+from relay.config import Settings
 from relay.model.delivery import LARGEST_ID
-from relay.operator.replays import RATE_PER_S, Replays
+from relay.operator.replays import RATE_PER_S, Replay, Replays
 from relay.operator.selection import Selection
 from relay.text.counts import counted
 
@@ -78,7 +76,7 @@ async def _start(
     if selected["destination"] is None:
         raise click.UsageError("pass --destination: its delivered jobs are sent again")
     require_confirmation(dry_run=dry_run, yes=yes)
-    settings = load_settings(context)
+    settings = await one_database(context)
     async with open_database(settings) as database:
         selection, time_range = await announce_range(database, Selection(**selected), "delivered")
         replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
@@ -99,19 +97,18 @@ async def _start(
 @replay.command(name="list")
 @json_option
 @async_command
-async def list_(context: click.Context, *, as_json: bool) -> None:
+async def list_(context: click.Context, *, as_json: bool) -> int:
     """List the newest 100 replays and their progress.
 
     \b
     Example: relay replay list
     """
-    async with open_database(load_settings(context)) as database:
-        found = await Replays(database).list()
-    if as_json:
-        for each in found:
-            click.echo(output.as_json(each))
-    else:
-        click.echo(replays_text(found))
+
+    async def read(settings: Settings) -> Found[Replay]:
+        async with open_database(settings) as database:
+            return Found(await Replays(database).list())
+
+    return await print_list(context, load_settings(context), read, replays_text, as_json=as_json)
 
 
 @replay.command()
@@ -124,7 +121,7 @@ async def show(context: click.Context, *, replay_id: int, as_json: bool) -> None
     \b
     Example: relay replay show 3
     """
-    async with open_database(load_settings(context)) as database:
+    async with open_database(await one_database(context)) as database:
         found = await Replays(database).show(replay_id)
     click.echo(output.as_json(found) if as_json else replay_text(found))
 
@@ -141,7 +138,7 @@ async def stop(
     \b
     Example: relay replay stop 3
     """
-    async with open_database(load_settings(context)) as database:
+    async with open_database(await one_database(context)) as database:
         stopped = await Replays(database, actor=by).stop(replay_id, why=why, dry_run=dry_run)
     text = stopped.if_stopped if dry_run else replay_text(stopped)
     click.echo(output.as_json(stopped) if as_json else text)

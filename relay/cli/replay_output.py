@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from relay.cli.output import table
+from relay.cli.voice import addressed
 from relay.operator.replays import Plan, Replay
 from relay.text.counts import counted
 from relay.text.escaping import escaped
@@ -23,7 +24,7 @@ def replay_text(replay: Replay) -> str:
     """The progress of a replay."""
     text = f"replay {replay.id} to {replay.destination} is {replay.state}: {counted(replay.jobs, 'job')}"
     text += f", {replay.delivered} delivered again, {replay.dead} dead"
-    return text if replay.ended_at else f"{text}; `relay replay show {replay.id}` shows its progress"
+    return text if replay.ended_at else addressed(f"{text}; `relay replay show {replay.id}` shows its progress")
 
 
 def replays_text(replays: Sequence[Replay]) -> str:

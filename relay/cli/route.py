@@ -5,6 +5,7 @@ import asyncio
 import click
 
 from relay.cli import output
+from relay.cli.databases import one_database
 from relay.cli.options import (
     by_option,
     dry_run_option,
@@ -12,7 +13,8 @@ from relay.cli.options import (
     topic_option,
     why_option,
 )
-from relay.cli.runner import async_command, load_settings, open_database, remark, report_on_error, stop_on_signal
+from relay.cli.runner import async_command, open_database, report_on_error, stop_on_signal
+from relay.cli.voice import remark
 from relay.operator.route import Routed
 from relay.operator.route import route as route_unrouted
 
@@ -37,7 +39,7 @@ async def route(
     """
     routed, stop = Routed(dry_run), asyncio.Event()
     text = output.as_json if as_json else output.routed_text
-    async with open_database(load_settings(context)) as database:
+    async with open_database(await one_database(context)) as database:
         with stop_on_signal(stop), report_on_error(lambda: text(routed)):
             await route_unrouted(database, routed, actor=by, topic=topic, why=why, stop=stop)
     click.echo(text(routed))

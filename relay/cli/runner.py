@@ -16,13 +16,13 @@ from typing import Any, Concatenate, NoReturn, ParamSpec
 import click
 
 from relay.cli import event_loop
+from relay.cli.voice import remark
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
-from relay.text.escaping import escaped
 
 P = ParamSpec("P")
 # Enough for any command; a replica needs one more for each request in flight.
@@ -119,11 +119,6 @@ def require_confirmation(*, dry_run: bool, yes: bool) -> None:
     """Raises click.UsageError if a change needs a confirmation and there is no terminal for it."""
     if not (dry_run or yes or sys.stdin.isatty()):
         raise click.UsageError("no terminal to confirm on: pass --yes, or --dry-run to count")
-
-
-def remark(sentence: str) -> None:
-    """Prints a sentence on standard error, as one line. It may contain foreign text."""
-    click.echo(f"relay: {escaped(sentence)}", err=True)
 
 
 def fail(error: RelayError) -> NoReturn:

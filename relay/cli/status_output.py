@@ -1,6 +1,7 @@
 """Formats the tables of `relay status`."""
 
 from relay.cli.output import capped, table
+from relay.cli.voice import addressed
 from relay.model.discard import DISCARD_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.operator.configured import Configured, DestinationView
@@ -13,6 +14,7 @@ from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped
 from relay.text.times import duration, instant
 
+_UNREGISTERED = "no destination is registered: `relay sync` registers the configured ones"
 _TRAFFIC = ("ATTEMPTS", "LAST 5 MIN", "SUCCESS", "P50", "P99", "LAST HOUR", "SUCCESS", "P50", "P99")
 
 
@@ -21,7 +23,7 @@ def status_text(status: Status) -> str:
     head = ("DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED BY DEAD", "DONE/S", "")
     lines = table([head, *(_status_row(each, status.cap) for each in status.destinations)])
     if not status.destinations:
-        lines = [] if status.endpoints else ["no destination is registered: `relay sync` registers the configured ones"]
+        lines = [] if status.endpoints else [addressed(_UNREGISTERED)]
     if status.endpoints:
         lines += [*([""] if lines else []), *_endpoint_lines(status.endpoints)]
     errors = [
@@ -56,7 +58,7 @@ def status_text(status: Status) -> str:
 def _endpoint_lines(endpoints: EndpointSummary) -> list[str]:
     lines = [census.line(endpoints.counts), *filter(None, [endpoints.outage])]
     if endpoints.counts.failing:
-        lines.append("`relay endpoint list --state failing` shows whose endpoints fail, since when, and why")
+        lines.append(addressed("`relay endpoint list --state failing` shows whose endpoints fail, since when, and why"))
     return lines
 
 

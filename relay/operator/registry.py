@@ -10,7 +10,7 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.store.bisect import bisect
 from relay.database.store.rows import as_jsonb
-from relay.errors import RelayError
+from relay.errors import RelayError, UnknownDestinationError
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy, is_endpoint
 from relay.operator.backfill_state import being_backfilled
@@ -160,7 +160,7 @@ class Destinations:
         """Raises RelayError for a destination that is neither configured nor registered, such as a misspelt one."""
         known = {*configured, *(r.name for r in await self.registered())}
         if destination not in known:
-            raise RelayError(no_such_destination(destination, known))
+            raise UnknownDestinationError(no_such_destination(destination, known))
 
     async def refuse_unknown_filter(self, destination: str, configured: Collection[str]) -> None:
         """Like `refuse_unknown`, for a selection of jobs, which may also name an endpoint."""

@@ -1,7 +1,8 @@
 """What the counts of all endpoints say: one line for people, and whether the failures point at the relay's network."""
 
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Sequence
+from dataclasses import astuple, dataclass
+from typing import Any, NamedTuple
 
 from relay.text.counts import counted
 
@@ -40,6 +41,13 @@ class Census:
     def waiting(self) -> int:
         """The jobs that are pending or blocked."""
         return self.pending + self.blocked
+
+
+def summed(several: Sequence[Census]) -> Census:
+    """Returns the endpoints of several databases together."""
+    columns = zip(*map(astuple, several), strict=True)
+    values: list[Any] = [any(each) if isinstance(each[0], bool) else sum(each) for each in columns]
+    return Census(*values)
 
 
 class Part(NamedTuple):

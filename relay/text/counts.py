@@ -1,6 +1,6 @@
 """How counts appear in messages."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 
 def counted(number: int, noun: str, plural: str = "", *, cap: int | None = None) -> str:
@@ -10,6 +10,11 @@ def counted(number: int, noun: str, plural: str = "", *, cap: int | None = None)
     """
     more = "+" if cap is not None and number >= cap else ""
     return f"{number:,}{more} {noun if number == 1 and not more else plural or f'{noun}s'}"
+
+
+def some_of(names: Sequence[str], most: int = 10) -> str:
+    """Returns `north, south`, or the first names and `and 190 more`."""
+    return ", ".join(names[:most]) + (f" and {len(names) - most:,} more" if names[most:] else "")
 
 
 def by_name(counts: Mapping[str, int]) -> str:

@@ -3,11 +3,15 @@
 import click
 
 from relay.cli import output
+from relay.cli.databases import work_on_all
 from relay.cli.endpoint import text
-from relay.cli.endpoint.session import change_options, name_argument, of_endpoint, opened, secret_option
+from relay.cli.endpoint.session import change_options, name_argument, of_endpoint, policy_of, secret_option
 from relay.cli.options import dry_run_option, json_option
-from relay.cli.runner import async_command, remark
+from relay.cli.runner import async_command, load_settings, open_database
+from relay.cli.voice import remark
+from relay.config import Settings
 from relay.operator.endpoints import rotation
+from relay.operator.endpoints.rekey import Rekeyed
 from relay.operator.endpoints.rekey import rekey as rekey_all
 from relay.text.counts import counted
 
@@ -62,10 +66,20 @@ async def rekey(context: click.Context, *, dry_run: bool, by: str, why: str | No
     \b
     Example: relay endpoint rekey --why "yearly rotation"
     """
-    async with opened(context) as (database, policy):
-        done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run)
+    settings = load_settings(context)
+    policy = policy_of(settings)
+
+    async def work(own: Settings) -> int:
+        async with open_database(own) as database:
+            done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run)
+        return _report_rekey(done, dry_run=dry_run, as_json=as_json)
+
+    return await work_on_all(context, settings, work)
+
+
+def _report_rekey(done: Rekeyed, *, dry_run: bool, as_json: bool) -> int:
     sentence = f"{counted(done.rekeyed, 'endpoint')} {'would be ' if dry_run else ''}encrypted with key {done.key_id}"
-    click.echo(output.as_json(done) if as_json else sentence)
+    output.print_result(done, sentence, json=as_json)
     if done.locked:
         remark(f"{counted(done.locked, 'endpoint')} left: locked by another session; run this again")
     if done.unreadable:

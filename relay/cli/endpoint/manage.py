@@ -12,12 +12,15 @@ from relay.cli.endpoint.session import (
     name_argument,
     of_endpoint,
     of_tenant,
-    opened,
+    policy_of,
     secret_option,
     text_or_reference,
 )
+from relay.cli.lists import Found, print_list
 from relay.cli.options import all_of, dry_run_option, json_option, yes_option
-from relay.cli.runner import async_command, remark, require_confirmation
+from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
+from relay.cli.voice import remark
+from relay.config import Settings
 from relay.model.endpoint import EndpointWarning
 from relay.operator.endpoints import changes, erasure, oversight, viewing
 from relay.operator.endpoints.changes import Fields
@@ -111,28 +114,32 @@ async def add(
 @async_command
 async def list_(
     context: click.Context, *, sought: str, tenant: str | None, state: str | None, limit: int, as_json: bool
-) -> None:
+) -> int:
     """List endpoints by tenant: all, or those whose tenant, origin or name contains TEXT.
 
     Each has its waiting and dead jobs and, if it fails, since when and the last error. `--state failing` lists every
-    endpoint whose last attempt has failed, also one that was paused or disabled afterwards.
+    endpoint whose last attempt has failed, also one that was paused or disabled afterwards. Of several
+    databases, --limit applies to each.
 
     \b
     Example: relay endpoint list --tenant acme
     Example: relay endpoint list --state failing
     """
-    found, cursor = list[oversight.FoundEndpoint](), None
-    async with opened(context, needs_keys=False) as (database, _):
-        while True:
-            most = limit - len(found)
-            page = await oversight.find(database, sought, tenant=tenant, condition=state, most=most, cursor=cursor)
-            found, cursor = found + page.endpoints, page.cursor
-            if cursor is None or len(found) == limit:
-                break
-    for line in map(output.as_json, found) if as_json else [text.found_text(found)]:
-        click.echo(line)
-    if cursor is not None:
-        remark(f"there may be more: try --limit {10 * limit}")
+    settings = load_settings(context)
+    policy_of(settings, needs_keys=False)
+
+    async def read(own: Settings) -> Found[oversight.FoundEndpoint]:
+        found, cursor = list[oversight.FoundEndpoint](), None
+        async with open_database(own) as database:
+            while True:
+                most = limit - len(found)
+                page = await oversight.find(database, sought, tenant=tenant, condition=state, most=most, cursor=cursor)
+                found, cursor = found + page.endpoints, page.cursor
+                if cursor is None or len(found) == limit:
+                    break
+        return Found(found, remarks=[] if cursor is None else [f"there may be more: try --limit {10 * limit}"])
+
+    return await print_list(context, settings, read, text.found_text, as_json=as_json)
 
 
 @click.command()

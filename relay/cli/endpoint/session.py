@@ -5,8 +5,10 @@ from collections.abc import AsyncIterator
 
 import click
 
+from relay.cli.databases import one_database
 from relay.cli.options import all_of, by_option, json_option, why_option
-from relay.cli.runner import actor, load_settings, open_database
+from relay.cli.runner import actor, open_database
+from relay.config import Settings
 from relay.config.secrets import from_option
 from relay.database.connection.pool import Database
 from relay.errors import ConfigError
@@ -37,13 +39,19 @@ secret_option = click.option(
 )
 
 
-@contextlib.asynccontextmanager
-async def opened(context: click.Context, *, needs_keys: bool = True) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
-    """Opens the database. Raises ConfigError without the section `endpoints`, or without its keys if it needs them."""
-    settings = load_settings(context)
+def policy_of(settings: Settings, *, needs_keys: bool = True) -> EndpointPolicy:
+    """Raises ConfigError without the section `endpoints`, or without its keys if it needs them."""
     policy = settings.resolved_endpoints() if needs_keys else settings.endpoints_for_reading()
     if policy is None:
         raise ConfigError("endpoints: this section is missing; docs/produce/endpoints.md shows how to add it")
+    return policy
+
+
+@contextlib.asynccontextmanager
+async def opened(context: click.Context, *, needs_keys: bool = True) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
+    """Opens the database. Raises like `policy_of`."""
+    settings = await one_database(context)
+    policy = policy_of(settings, needs_keys=needs_keys)
     async with open_database(settings) as database:
         yield database, policy
 

@@ -24,7 +24,7 @@ async def check_deployment(
     tenants = await checkup.of_deliveries(database) if settings.endpoints.is_present else []
     return [
         _registry(registered, destinations, names),
-        *_unserved(registered, await registry.served(), names, endpoints=settings.endpoints.is_present),
+        *_unserved(registered, await registry.served(), settings),
         *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
         *([Finding("replicas", "warning", ignored)] if ignored else []),
         *await _disagreements(database),
@@ -76,7 +76,7 @@ def _registry(
 
 
 def _unserved(
-    registered: Sequence[RegisteredDestination], served: set[str] | None, configured: frozenset[str], *, endpoints: bool
+    registered: Sequence[RegisteredDestination], served: set[str] | None, settings: Settings
 ) -> Iterator[Finding]:
     """The registered destinations that no live replica has; `served` is None if no replica is live.
 
@@ -85,9 +85,13 @@ def _unserved(
     """
     active = [each for each in registered if not each.retired]
     if served is None:
-        if active or endpoints:
+        if settings.database.name:
+            advice = "if replicas run, the event database_unserved in their log says why"
+            yield Finding("served", "warning", f"no replica serves this database, so its jobs wait; {advice}")
+        elif active or settings.endpoints.is_present:
             yield Finding("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
         return
+    configured = settings.destination_names()
     for each in active:
         if each.name in served:
             continue

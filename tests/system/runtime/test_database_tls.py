@@ -12,9 +12,12 @@ import psycopg
 import pytest
 import trustme
 
+from relay.config import load
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from relay.operator.check import check
+from relay.operator.check.configuration import check_configuration
+from relay.operator.check.database import check_database
+from relay.operator.check.finding import Finding
 from tests.conftest import OPTIONS
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
@@ -35,6 +38,12 @@ SHOP = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop'
 SECURE = """
 SELECT bool_and(ssl), count(*) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name LIKE 'relay %'
 """
+
+
+async def check(file: Path) -> list[Finding]:
+    settings = load(file)
+    found, destinations = check_configuration(settings)
+    return found + [each async for each in check_database(settings, destinations, compare_schema=False)]
 
 
 @dataclass(frozen=True)
@@ -209,7 +218,7 @@ async def test_check_names_the_file_that_libpq_cannot_read(
     saved.write_text((secured.folder / name).read_text(), encoding)
     saved.chmod(0o600)
     monkeypatch.setenv("RELAY_DATABASE_DSN", f"{getattr(secured, user)}&{key}={saved}")
-    [fault] = [each async for each in check(Path(os.devnull)) if each.level == "fault"]
+    [fault] = [each for each in await check(Path(os.devnull)) if each.level == "fault"]
     assert f"the database's {key} {saved} {cause}" in fault.sentence
 
 
@@ -220,7 +229,7 @@ async def test_libpq_reads_pem_files_with_a_byte_order_mark_and_crlf(
         (tmp_path / name).write_text((secured.folder / name).read_text(), "utf-8-sig", newline="\r\n")
         (tmp_path / name).chmod(0o600)
     monkeypatch.setenv("RELAY_DATABASE_DSN", Secured(secured.postgres, tmp_path).by_certificate)
-    assert [each.level async for each in check(Path(os.devnull)) if each.subject == "database"] == ["ok"]
+    assert [each.level for each in await check(Path(os.devnull)) if each.subject == "database"] == ["ok"]
 
 
 async def test_check_faults_on_a_destinations_authority_in_utf_16(
@@ -230,5 +239,5 @@ async def test_check_faults_on_a_destinations_authority_in_utf_16(
     ca.write_text((secured.folder / "ca.pem").read_text(), "utf-16")
     file.write_text(f"destinations: {{a: {{url: 'https://a.example', signed: false, tls: {{ca_file: {ca}}}}}}}")
     monkeypatch.setenv("RELAY_DATABASE_DSN", secured.by_certificate)
-    [fault] = [each async for each in check(file) if each.level == "fault"]
+    [fault] = [each for each in await check(file) if each.level == "fault"]
     assert f"{ca} is saved as UTF-16" in fault.sentence

@@ -1,0 +1,103 @@
+"""`relay check`."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, replace
+
+import click
+
+from relay.cli import output
+from relay.cli.databases import MISSED, cover, covers_all, one_database, shared
+from relay.cli.options import json_option
+from relay.cli.runner import async_command, load_settings
+from relay.cli.voice import addressed
+from relay.config import Settings
+from relay.errors import ConfigError
+from relay.model.destination import Destination
+from relay.operator.check.configuration import check_configuration, faults_of
+from relay.operator.check.database import check_database
+from relay.operator.check.finding import Finding
+from relay.operator.check.several import Survey, coverage
+from relay.text.commands import on_database, on_databases
+from relay.text.counts import some_of
+
+_LEVELS = ("ok", "warning", "fault")
+
+
+@click.command()
+@click.option("--schema", is_flag=True, help="Also compare schema outbox with what the migrations create.")
+@json_option
+@async_command
+async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
+    """Find what would keep a replica from working, and say how to fix it.
+
+    Checks the configuration, the database, its schema and privileges, clocks and LISTEN, and that the running replicas
+    have every registered destination. Exits with 1 if there is a fault, with 0 if there are only warnings.
+
+    Of several databases it checks each, and also their list, the connections that each server must allow, and whether
+    their newest jobs have equal idempotency keys.
+
+    \b
+    Example: relay check --json | jq -r 'select(.level != "ok") | .sentence'
+    """
+    try:
+        settings = load_settings(context)
+    except ConfigError as error:
+        return _print(faults_of(error), as_json=as_json)
+    found, destinations = check_configuration(settings)
+    if covers_all(context, settings):
+        code = _print(found, as_json=as_json, keyed=True)
+        return await _check_all(context, settings, destinations, schema=schema, as_json=as_json) or code
+    settings = await one_database(context, settings)
+    code = _print(found, as_json=as_json)
+    async for finding in check_database(settings, destinations, compare_schema=schema):
+        code |= _print([finding], as_json=as_json)
+    return code
+
+
+async def _check_all(
+    context: click.Context, settings: Settings, destinations: tuple[Destination, ...], *, schema: bool, as_json: bool
+) -> int:
+    survey = Survey(settings)
+
+    async def work(own: Settings) -> list[Finding]:
+        found = [each async for each in check_database(own, destinations, compare_schema=schema)]
+        await survey.add(own.database)
+        return found
+
+    covered = await cover(context, settings, work, quiet=True)
+    by_database = coverage(settings, covered.outcomes)
+    if as_json:
+        for name, found in by_database.items():
+            for each in found:
+                sentence = on_database(each.sentence, name, among_all=True)
+                click.echo(output.as_json(replace(each, sentence=sentence), database=name))
+    else:
+        _print(_merged(by_database), as_json=False)
+    together = [*(Finding("list", "fault", each) for each in covered.faults), *survey.findings()]
+    _print(together, as_json=as_json, keyed=True)
+    code = _code(each for found in by_database.values() for each in found)
+    return replace(covered, faults=()).conclude() or (MISSED if covered.faults else code)
+
+
+def _merged(by_database: Mapping[str, Sequence[Finding]]) -> list[Finding]:
+    """Each finding once, with its databases. The faults come last, where a terminal still shows them."""
+    merged = [
+        Finding(f"{each.subject} ({some_of(names)})", each.level, on_databases(each.sentence, names))
+        for each, names in shared(by_database).items()
+    ]
+    return sorted(merged, key=lambda each: _LEVELS.index(each.level))
+
+
+def _print(findings: Sequence[Finding], *, as_json: bool, keyed: bool = False) -> int:
+    """Returns the exit code. If `keyed`, a line of JSON says that it is about no single database."""
+    for found in findings:
+        each = replace(found, sentence=addressed(found.sentence))
+        if not as_json:
+            click.echo(output.finding_text(each))
+        else:
+            click.echo(output.json_line({"database": None} | asdict(each)) if keyed else output.as_json(each))
+    return _code(findings)
+
+
+def _code(findings: Iterable[Finding]) -> int:
+    return int(any(each.level == "fault" for each in findings))

@@ -1,0 +1,54 @@
+"""Prints a list that a command has read from one database, or from each of several."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+import click
+
+from relay.cli import output
+from relay.cli.databases import covers_all, read_all, remark_once
+from relay.config import Settings
+from relay.text.times import TimeRange
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Found(Generic[T]):
+    """The rows of one database, the range that selected them, and the remarks that follow the list."""
+
+    rows: Sequence[T]
+    time_range: TimeRange | None = None
+    remarks: Sequence[str] = ()
+
+
+async def print_list(
+    context: click.Context,
+    settings: Settings,
+    read: Callable[[Settings], Awaitable[Found[T]]],
+    text: Callable[[Sequence[T]], str],
+    *,
+    as_json: bool,
+    merged: Callable[[list[tuple[str, T]]], list[tuple[str, T]]] = lambda rows: rows,
+) -> int:
+    """Prints what `read` finds, and returns the exit code.
+
+    `text` returns a head and a line for each row, to which several databases add a column. Their rows follow each
+    other, unless `merged` arranges them.
+    """
+    covered = await read_all(context, settings, read)
+    found, several = covered.results, covers_all(context, settings)
+    rows = [(name, row) for name, each in found.items() for row in each.rows]
+    rows = merged(rows) if several else rows
+    if as_json:
+        for name, row in rows:
+            click.echo(output.as_json(row, found[name].time_range, database=name))
+    elif found:
+        lines = text([row for _, row in rows]).split("\n")
+        if several and rows:
+            names = ["DATABASE", *(name for name, _ in rows)]
+            lines[: len(names)] = output.table(list(zip(names, lines, strict=False)))
+        click.echo("\n".join(lines))
+    remark_once({name: each.remarks for name, each in found.items()}, several=several)
+    return covered.conclude()

@@ -1,0 +1,52 @@
+"""Finds out whether a database answers and which one it is, on a connection of its own."""
+
+import asyncio
+import re
+from typing import Any
+
+from psycopg import errors
+
+from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, raise_if_cancelled
+from relay.database.connection.login import Connection, Login
+from relay.database.connection.pool import server_name
+from relay.database.statements import SQL
+from relay.errors import DatabaseUnavailableError
+
+# libpq reports no SQLSTATE for a failed connection. These are its words, and those of the kernel and of PostgreSQL, for
+# a server that is away or full. Other failures, such as a wrong certificate or a dropped database, need a person.
+_AWAY = re.compile(
+    "connection refused|connection reset|timed out|no route to host|is unreachable|no such file or directory"
+    "|failed to resolve host|could not translate host|closed the connection|eof detected|terminating connection"
+    "|the database system is|too many (clients|connections)|remaining connection slots",
+    re.IGNORECASE,
+)
+
+
+class UnreachableError(DatabaseUnavailableError):
+    """The server is away or full, which may pass by itself."""
+
+
+class SilentError(UnreachableError):
+    """The server neither answers nor refuses."""
+
+
+async def probe(dsn: str, *, timeout_s: float) -> str:
+    """Returns the database's identity; see identity.sql. Raises DatabaseUnavailableError or one of the kinds above."""
+    options: dict[str, Any] = {"application_name": "relay admin", "client_encoding": "utf8", "prepare_threshold": None}
+    try:
+        async with (
+            asyncio.timeout(timeout_s),
+            await Connection.connect(login=Login(dsn), autocommit=True, **options) as connection,
+        ):
+            [(identity,)] = await (await connection.execute(SQL["identity"])).fetchall()
+    except ERRORS as error:
+        raise_if_cancelled()
+        where, why = f"the database at {server_name(dsn)}", " ".join(str(error).split())
+        if isinstance(error, TimeoutError | errors.ConnectionTimeout):
+            raise SilentError(f"{where} did not answer within {timeout_s:g} s") from error
+        if isinstance(error, LOGIN_REFUSED):
+            raise DatabaseUnavailableError(f"{where} refuses the login: {why}") from error
+        if _AWAY.search(why):
+            raise UnreachableError(f"{where} cannot be reached: {why}") from error
+        raise DatabaseUnavailableError(f"{where} cannot be used: {why}") from error
+    return str(identity)

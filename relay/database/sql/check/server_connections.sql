@@ -1,0 +1,9 @@
+-- Which server this is, how many connections it allows to ordinary users, and how many replicas serve this database.
+-- The start time tells servers apart, as in identity.sql.
+--
+-- locks   none.
+-- index   replica_pkey: one row for each replica.
+SELECT pg_catalog.pg_postmaster_start_time() AS started_at,
+       current_setting('max_connections')::integer - current_setting('superuser_reserved_connections')::integer
+           - coalesce(current_setting('reserved_connections', true)::integer, 0) AS allowed,
+       (SELECT count(*) FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s') AS replicas

@@ -1,0 +1,36 @@
+"""Makes the commands that a sentence suggests work on one of several databases."""
+
+import re
+from collections.abc import Sequence
+
+_COMMAND = re.compile(r"`relay ([a-z][^`]*)`")
+# These open no database, or help to find the right one.
+_AS_WRITTEN = re.compile(r"(run|portal|status|endpoint -h|migrate --sql|endpoint list)$")
+# These bring all databases to the same state, which whoever works on all of them wants.
+_ON_ALL = re.compile(r"(sync|pause|resume|endpoint rekey)\b")
+_ALSO_ON_ALL = re.compile(r"(migrate|check|job list|dead list|endpoint list)\b")
+
+
+def on_database(sentence: str, name: str, *, among_all: bool = False) -> str:
+    """Returns the sentence with `--database name` in each command in backticks; unchanged if the name is empty.
+
+    With `among_all`, the sentence comes from a command that works on all databases.
+    """
+    return _extended(sentence, name, [_ON_ALL] if among_all else []) if name else sentence
+
+
+def on_databases(sentence: str, names: Sequence[str]) -> str:
+    """The same for a sentence that a command on all databases says about these."""
+    if len(names) == 1:
+        return on_database(sentence, names[0], among_all=True)
+    return _extended(sentence, "NAME", [_ON_ALL, _ALSO_ON_ALL])
+
+
+def _extended(sentence: str, name: str, exempt: Sequence[re.Pattern[str]]) -> str:
+    def extended(found: re.Match[str]) -> str:
+        words = found[1]
+        if "--database" in words or any(each.match(words) for each in (_AS_WRITTEN, *exempt)):
+            return found[0]
+        return f"`relay {words} --database {name}`"
+
+    return _COMMAND.sub(extended, sentence)
