@@ -48,13 +48,13 @@ class PortalKeys:
         name = self._opened(self._seals, data, b"")
         return None if name is None else name.decode().rstrip()
 
-    def hide(self, tenant: str, text: str) -> str:
-        """Return `text` encrypted for a URL of this tenant. A job's id would reveal the volume of all tenants."""
-        return self.encrypt(tenant, text.encode())
+    def hide(self, owner: str, text: str) -> str:
+        """Return `text` encrypted for a URL of one tenant. A job's id would reveal the volume of all tenants."""
+        return self.encrypt(owner, text.encode())
 
-    def reveal(self, tenant: str, hidden: str) -> str | None:
-        """Return the text that `hide` was given for this tenant; None for anything else."""
-        data = self.decrypt(tenant, hidden)
+    def reveal(self, owner: str, hidden: str) -> str | None:
+        """Return the text that `hide` was given for this owner; None for anything else."""
+        data = self.decrypt(owner, hidden)
         return None if data is None else data.decode()
 
     def encrypt(self, context: str, data: bytes) -> str:

@@ -136,11 +136,12 @@ class PortalSessions:
         [found], _ = await self._pool.transact(("portal_revoke", {"tenant": tenant}), ("operation", operation))
         return PortalRevocation(found.revoked)
 
-    async def forget(self) -> None:
-        """Deletes the rows that are no longer needed, in small transactions."""
-        deleted = _BATCH
-        while deleted == _BATCH:
-            [[(deleted,)]] = await self._pool.transact(("portal_forget", {"age_s": REMEMBERED_S, "limit": _BATCH}))
+
+async def forget_sessions(pool: Database) -> None:
+    """Deletes the rows that are no longer needed, in small transactions."""
+    deleted = _BATCH
+    while deleted == _BATCH:
+        [[(deleted,)]] = await pool.transact(("portal_forget", {"age_s": REMEMBERED_S, "limit": _BATCH}))
 
 
 def _hash(token: str) -> bytes:

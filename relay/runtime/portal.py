@@ -4,21 +4,24 @@ import asyncio
 import contextlib
 import logging
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
+from functools import partial
 
 from relay.config import Settings
 from relay.config.keyring import Keyring
+from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS
+from relay.database.connection.pool import Database
 from relay.errors import ConfigError, RelayError
-from relay.operator.portal import PortalSessions
+from relay.operator.databases import Directory
+from relay.operator.pools import Pools
+from relay.operator.portal import forget_sessions
 from relay.runtime.startup import open_pool, usable_schema
 from relay.telemetry import event
-from relay.web.portal.app import Portal
+from relay.web.portal.app import CONNECTIONS, Portal
 from relay.web.server import serve_portal
 
 _FORGET_S = 600.0
-# In a replica, the portal's clients must not take the file descriptors of deliveries.
-_CONNECTIONS = 256
 # How long a request may take, apart from the attempt of a test event.
 _REQUEST_S = 20.0
 
@@ -29,44 +32,88 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
         raise ConfigError("portal: the configuration has no such section; add it with at least portal.url")
     if not (port := port or settings.portal.port):
         raise ConfigError("portal.port: is not set; set it, or pass --port")
-    await usable_schema(settings)
+    if not settings.databases.is_present:
+        await usable_schema(settings)
+    directory = Directory(lambda: settings)
+    await _refresh(directory)
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    async with served(settings, host=host or settings.portal.host, port=port):
+    async with (
+        _running(_follow(directory, settings.databases.listed.every_s)),
+        served(settings, directory, host=host or settings.portal.host, port=port),
+    ):
         await stop.wait()
 
 
 @contextlib.asynccontextmanager
-async def served(settings: Settings, *, host: str, port: int) -> AsyncIterator[None]:
-    """Serves the portal while the context is open. It has connections of its own, so it takes none from deliveries."""
+async def served(settings: Settings, directory: Directory, *, host: str, port: int) -> AsyncIterator[None]:
+    """Serves the portal while the context is open. It has connections of its own, so it takes none from deliveries.
+
+    The caller refreshes `directory`.
+    """
     policy, endpoints = settings.resolved_portal(), settings.resolved_endpoints()
     if policy is None or endpoints is None:
         raise ConfigError("portal: needs portal.url and the section endpoints")
     Keyring(endpoints.keys)  # names the extra if it is not installed
     request_s = _REQUEST_S + endpoints.template.deadline_s
-    async with open_pool(settings.database, "relay portal", on_event_lost=_report_lost_event) as database:
-        portal = Portal(database, policy, endpoints)
-        async with serve_portal(
-            portal.application, host=host, port=port, connections=_CONNECTIONS, request_s=request_s
-        ):
-            event(logging.INFO, "portal_started", host=host, port=port, url=policy.url)
-            forgetting = asyncio.create_task(_forget(portal.sessions), name="portal")
-            try:
-                yield
-            finally:
-                forgetting.cancel()
-                await asyncio.wait([forgetting])
+    pools = Pools(directory, _pool)
+    portal = Portal(pools.get, policy, endpoints)
+    async with (
+        pools.opened(),
+        serve_portal(portal.application, host=host, port=port, connections=CONNECTIONS, request_s=request_s),
+        _running(_forget(pools)),
+    ):
+        event(logging.INFO, "portal_started", host=host, port=port, url=policy.url)
+        yield
 
 
-async def _forget(sessions: PortalSessions) -> None:
+def _pool(section: DatabaseSection) -> Database:
+    report = partial(_report_lost_event, section.name)
+    return open_pool(section, "relay portal", on_event_lost=report, stays_connected=not section.name)
+
+
+@contextlib.asynccontextmanager
+async def _running(loop: Coroutine[None, None, None]) -> AsyncIterator[None]:
+    task = asyncio.create_task(loop, name="portal")
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+async def _follow(directory: Directory, every_s: float) -> None:
     while True:
-        try:
-            await sessions.forget()
-        except (RelayError, *ERRORS) as error:
-            event(logging.WARNING, "portal_unavailable", why=str(error).partition("\n")[0])
+        await asyncio.sleep(every_s)
+        await _refresh(directory)
+
+
+async def _refresh(directory: Directory) -> None:
+    """Reads the list, and reports each fault when it appears."""
+    list_fault, row_faults = directory.list_fault, set(directory.row_faults.values())
+    await directory.refresh()
+    if directory.list_fault not in {None, list_fault}:
+        event(logging.ERROR, "database_list_refused", why=directory.list_fault)
+    for why in directory.row_faults.values():
+        if why not in row_faults:
+            event(logging.ERROR, "database_row_refused", why=why)
+
+
+async def _forget(pools: Pools) -> None:
+    while True:
+        for name, section in pools.directory.members.items():
+            try:
+                if name:
+                    # The pool of the pages would stay connected to a database that no customer visits.
+                    async with _pool(section) as own:
+                        await forget_sessions(own)
+                else:
+                    await forget_sessions(await pools.get(name))
+            except (RelayError, *ERRORS) as error:
+                event(logging.WARNING, "portal_unavailable", database=name, why=str(error).partition("\n")[0])
         await asyncio.sleep(_FORGET_S)
 
 
-def _report_lost_event(why: str) -> None:
-    event(logging.ERROR, "event_lost", why=why)
+def _report_lost_event(database: str, why: str) -> None:
+    event(logging.ERROR, "event_lost", database=database, why=why)

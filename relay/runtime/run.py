@@ -50,7 +50,7 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     # Health and metrics are available even while the replica waits for the database or stops.
     async with _web(replica, series):
         schema = await usable_schema(settings)
-        async with outbox.database, process.senders.opened(), _portal(settings):
+        async with outbox.database, process.senders.opened(), _portal(process):
             await outbox.prepare(schema)
             for name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=name, why=why)
@@ -85,12 +85,13 @@ def _web(replica: Replica, series: Series) -> contextlib.AbstractAsyncContextMan
     return served(replica, series)
 
 
-def _portal(settings: Settings) -> contextlib.AbstractAsyncContextManager[None]:
+def _portal(process: Process) -> contextlib.AbstractAsyncContextManager[None]:
+    settings = process.settings
     if not settings.portal.port:
         return contextlib.nullcontext()
     from relay.runtime.portal import served  # noqa: PLC0415 - as in `_web`
 
-    return served(settings, host=settings.portal.host, port=settings.portal.port)
+    return served(settings, process.directory, host=settings.portal.host, port=settings.portal.port)
 
 
 def _stop(replica: Replica, number: signal.Signals) -> None:

@@ -7,8 +7,10 @@ from pathlib import Path
 from starlette.types import Receive, Scope, Send
 
 from relay.config import load
+from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
+from relay.operator.portal import PortalSessions
 from relay.web.portal.app import Portal
 from relay.web.server import serve_portal
 
@@ -28,6 +30,11 @@ async def opened(config: Path, variables: dict[str, str], tenant: str) -> AsyncI
         if policy is None or endpoints is None:
             raise RelayError("the demo's configuration has no section endpoints")
         async with Database(settings.database.current_dsn, name="relay portal", pool_size=2) as database:
-            portal = Portal(database, policy, endpoints)
+
+            async def pool_of(_: str) -> Database:
+                return database
+
+            portal = Portal(pool_of, policy, endpoints)
             await database.wait(60)
-            yield (await portal.sessions.link(tenant, label=tenant)).url
+            sessions = PortalSessions(database, policy, PortalKeys(endpoints.keys))
+            yield (await sessions.link(tenant, label=tenant)).url

@@ -10,33 +10,34 @@ from starlette.routing import Mount
 from starlette.types import ASGIApp
 
 from relay.config.portal_keys import PortalKeys
-from relay.database.connection.pool import Database
 from relay.model.endpoint import EndpointPolicy
 from relay.model.portal import PortalPolicy
-from relay.operator.portal import PortalSessions
 from relay.web.portal import entrance
 from relay.web.portal.browser import PublicSite
 from relay.web.portal.endpoints import EndpointPages
 from relay.web.portal.events import EventPages
-from relay.web.portal.guard import Guard, Page
+from relay.web.portal.guard import Guard, Page, PoolOf
 from relay.web.portal.settings import SettingsPages
+from relay.web.portal.shares import Shares
 from relay.web.portal.templating import Templating
 from relay.web.ui.environment import static_files
 
+#: How many the server keeps. In a replica, the portal's clients must not take the file descriptors of deliveries.
+CONNECTIONS = 256
+
 
 class Portal:
-    """`application` serves the `pages`, each of which needs one of the `sessions`."""
+    """`application` serves the `pages`, each of which needs a session."""
 
-    def __init__(self, database: Database, policy: PortalPolicy, endpoints: EndpointPolicy) -> None:
+    def __init__(self, pool_of: PoolOf, policy: PortalPolicy, endpoints: EndpointPolicy) -> None:
         keys = PortalKeys(endpoints.keys)
         templating = Templating(policy, keys)
-        self.sessions = PortalSessions(database, policy, keys)
         self.pages: list[Page] = [
-            *SettingsPages(database, endpoints, keys, templating).pages(),
-            *EndpointPages(database, endpoints, keys, templating).pages(),
-            *EventPages(database, endpoints, keys, templating).pages(),
+            *SettingsPages(endpoints, keys, templating).pages(),
+            *EndpointPages(endpoints, keys, templating).pages(),
+            *EventPages(endpoints, keys, templating).pages(),
         ]
-        guard = Guard(policy, self.sessions, keys, templating)
+        guard = Guard(policy, pool_of, Shares(CONNECTIONS), keys, templating)
 
         async def refused(request: Request, refusal: Exception) -> Response:
             return guard.refuse(request, cast("HTTPException", refusal))
@@ -44,7 +45,7 @@ class Portal:
         routed = Starlette(
             routes=[
                 Mount("/static", static_files("relay.web.portal")),
-                *entrance.routes(policy, self.sessions, guard, templating),
+                *entrance.routes(policy, guard, templating),
                 *map(guard.route, self.pages),
             ],
             exception_handlers={HTTPException: refused},

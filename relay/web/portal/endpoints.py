@@ -45,7 +45,7 @@ class EndpointPages(Pages):
         return {each.endpoint: each for each in (await outcomes.recent(self.scope(visit))).outcomes}
 
     async def _topics(self, visit: Visit) -> Response:
-        return self.templating.page(visit, "topics.html", topics=await catalogue.topics(self.database))
+        return self.templating.page(visit, "topics.html", topics=await catalogue.topics(visit.pool))
 
     async def _show(self, visit: Visit) -> Response:
         scope, endpoint = self.scope(visit), await self.endpoint(visit)
@@ -78,7 +78,7 @@ class EndpointPages(Pages):
 
     async def _test_form(self, visit: Visit) -> Response:
         endpoint = await self.endpoint(visit)
-        topics = [each.name for each in await catalogue.topics(self.database) if matches(endpoint.topics, each.name)]
+        topics = [each.name for each in await catalogue.topics(visit.pool) if matches(endpoint.topics, each.name)]
         result = trial_result.unpacked(self.keys, visit, visit.field("result"))
         return self.templating.page(visit, "test.html", endpoint=endpoint, topics=topics, result=result)
 

@@ -9,7 +9,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from relay.model.portal import PortalPolicy
-from relay.operator.portal import REMEMBERED_S, PortalSessions
+from relay.operator.portal import REMEMBERED_S
 from relay.web.portal import browser
 from relay.web.portal.guard import COOKIE, Guard
 from relay.web.portal.templating import Templating
@@ -18,7 +18,7 @@ _PROBE = "portal_probe"
 _CACHED = {"Cache-Control": "max-age=300"}
 
 
-def routes(policy: PortalPolicy, sessions: PortalSessions, guard: Guard, templating: Templating) -> list[Route]:
+def routes(policy: PortalPolicy, guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes that need no session."""
 
     async def show(request: Request) -> Response:
@@ -33,9 +33,10 @@ def routes(policy: PortalPolicy, sessions: PortalSessions, guard: Guard, templat
         # A browser that has dropped this cookie would drop the session's too. The link stays valid for a new window.
         if _PROBE not in request.cookies:
             return JSONResponse({"outcome": "blocked"})
-        if not guard.admits(token):
-            return JSONResponse({"outcome": "used"})
-        opening = await sessions.open(token)
+        async with guard.admitted(token) as found:
+            if found is None:
+                return JSONResponse({"outcome": "used"})
+            opening = await found.sessions.open(token)
         path = f"{policy.base}/s/{browser.look(request).segment(opening.name)}/"
         if opening.token is None:
             return JSONResponse({"outcome": "used", "home": path, "return_url": opening.return_url})

@@ -58,10 +58,10 @@ class EventPages(Pages):
             visit,
             "events.html",
             jobs=found.jobs,
-            after=found.cursor and self.keys.hide(visit.tenant, found.cursor),
+            after=found.cursor and self.keys.hide(visit.owner, found.cursor),
             query={name: visit.field(name) for name in _FILTERS},
             endpoints={each.name: each for each in await self.endpoints(visit)},
-            topics=[each.name for each in await catalogue.topics(self.database)],
+            topics=[each.name for each in await catalogue.topics(visit.pool)],
         )
 
     def _job_id(self, visit: Visit) -> int:
@@ -133,5 +133,5 @@ class EventPages(Pages):
             waits=await retrying.waits(self.scope(visit), endpoint.name),
             since=since,
             result=result,
-            after=result and result.cursor and self.keys.hide(visit.tenant, result.cursor),
+            after=result and result.cursor and self.keys.hide(visit.owner, result.cursor),
         )

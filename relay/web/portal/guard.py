@@ -1,14 +1,15 @@
 """Stands before every page: finds the session, limits rates, checks forms, and turns errors into pages.
 
 Each session has a path of its own, /s/NAME, and a cookie for that path. So two tenants can be open in one browser, and
-a form never acts for another tenant than the one whose page showed it.
+a form never acts for another tenant than the one whose page showed it. Only a token says which database is meant.
 """
 
+import contextlib
 import hmac
 import logging
 import math
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple
 
 from starlette.datastructures import QueryParams
@@ -19,14 +20,17 @@ from starlette.routing import Route
 
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.faults import ERRORS
+from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.errors import AllowanceError, InvalidFieldError, NotFoundError, RelayError
 from relay.model.portal import PortalPolicy
 from relay.operator.portal import PortalSessions
 from relay.telemetry import event
+from relay.telemetry.log import DATABASE
 from relay.text.times import duration
 from relay.web.portal import browser
 from relay.web.portal.rates import Rates
+from relay.web.portal.shares import Shares
 from relay.web.portal.templating import Templating
 from relay.web.portal.visit import FORM_TOKEN, Visit
 
@@ -34,6 +38,16 @@ COOKIE = "portal_session"
 _TYPED = {"url": "URL", "description": "Description", "filter": "Filter"}
 
 Handler = Callable[[Request], Awaitable[Response]]
+#: Returns the pool of the database with a name. Raises NotFoundError.
+PoolOf = Callable[[str], Awaitable[Database]]
+
+
+class Admitted(NamedTuple):
+    """The database that a token names."""
+
+    database: str
+    pool: Database
+    sessions: PortalSessions
 
 
 class Page(NamedTuple):
@@ -54,48 +68,65 @@ class Guard:
     """Wraps handlers. A request without a token that the relay has issued costs no query."""
 
     def __init__(
-        self, policy: PortalPolicy, sessions: PortalSessions, keys: PortalKeys, templating: Templating
+        self, policy: PortalPolicy, pool_of: PoolOf, shares: Shares, keys: PortalKeys, templating: Templating
     ) -> None:
         self._policy = policy
-        self._sessions = sessions
+        self._pool_of = pool_of
+        self._shares = shares
         self._keys = keys
         self._templating = templating
         self._tokens = Rates(policy.requests_per_minute)
         self._tenants = Rates(policy.requests_per_minute)
 
-    def admits(self, token: str) -> bool:
-        """Whether the database may be asked about a token. Raises HTTPException 429 if it is offered too often."""
-        if self._keys.database_of(token) is None:
-            return False
+    @contextlib.asynccontextmanager
+    async def admitted(self, token: str) -> AsyncIterator[Admitted | None]:
+        """Yields the database to ask about a token; None for an invented token, and for a database that is not known.
+
+        Raises HTTPException 429 if the token is offered too often, and 503 if too many requests wait for its database.
+        """
+        name, pool = self._keys.database_of(token), None
+        if name is not None:
+            with contextlib.suppress(NotFoundError):
+                pool = await self._pool_of(name)
+        if name is None or pool is None:
+            yield None
+            return
+        DATABASE.set(name)
         self._tokens.take(token, time.monotonic())
-        return True
+        with self._shares.held(name):
+            yield Admitted(name, pool, PortalSessions(pool, self._policy, self._keys, name))
 
     def route(self, page: Page) -> Route:
         """Returns the route of a page that needs a session."""
 
         async def answer(request: Request) -> Response:
             token = request.cookies.get(COOKIE, "")
-            session = await self._sessions.find(token) if self.admits(token) else None
-            look = browser.look(request)
-            if session is None or look.segment(session.name) != request.path_params["session"]:
-                return self.ended(request)
-            if session.expired:
-                return self.ended(request, session.return_url, await self._typed(request, token))
-            self._tenants.take(session.tenant, time.monotonic())
-            form_token = form_token_of(token)
-            fields = QueryParams([(k, v.replace("\0", "").strip()) for k, v in request.query_params.multi_items()])
-            visit = Visit(session, request.path_params, fields, form_token, self._policy.base, look)
-            request.state.visit = visit
-            if session.read_only and (page.for_writers or page.method == "POST"):
-                raise HTTPException(403, "You can look, but not change anything or see a secret.")
-            if page.method == "POST":
-                visit = visit._replace(fields=await browser.form(request, self._policy))
-                if not hmac.compare_digest(visit.field(FORM_TOKEN).encode(), form_token.encode()):
-                    raise HTTPException(403, "This form is out of date. Reload its page, then try again.")
-            with traced_to(visit.given):
-                return await page.handler(visit)
+            async with self.admitted(token) as found:
+                return self.ended(request) if found is None else await self._answer(page, request, token, found)
 
         return Route("/s/{session}" + page.path, self.explained(answer), methods=[page.method])
+
+    async def _answer(self, page: Page, request: Request, token: str, found: Admitted) -> Response:
+        session, look = await found.sessions.find(token), browser.look(request)
+        if session is None or look.segment(session.name) != request.path_params["session"]:
+            return self.ended(request)
+        if session.expired:
+            return self.ended(request, session.return_url, await self._typed(request, token))
+        form_token = form_token_of(token)
+        fields = QueryParams([(k, v.replace("\0", "").strip()) for k, v in request.query_params.multi_items()])
+        visit = Visit(
+            found.database, found.pool, session, request.path_params, fields, form_token, self._policy.base, look
+        )
+        self._tenants.take(visit.owner, time.monotonic())
+        request.state.visit = visit
+        if session.read_only and (page.for_writers or page.method == "POST"):
+            raise HTTPException(403, "You can look, but not change anything or see a secret.")
+        if page.method == "POST":
+            visit = visit._replace(fields=await browser.form(request, self._policy))
+            if not hmac.compare_digest(visit.field(FORM_TOKEN).encode(), form_token.encode()):
+                raise HTTPException(403, "This form is out of date. Reload its page, then try again.")
+        with traced_to(visit.given):
+            return await page.handler(visit)
 
     async def _typed(self, request: Request, token: str) -> dict[str, str]:
         """Returns by label what was typed into a form of an expired session. Headers are never shown again."""
@@ -119,6 +150,7 @@ class Guard:
         """Wraps a handler, so that a customer sees neither a traceback nor the text of an operator's error."""
 
         async def answer(request: Request) -> Response:
+            DATABASE.set("")  # a request can inherit the context of an earlier one on its connection
             try:
                 return await handler(request)
             except HTTPException as refusal:

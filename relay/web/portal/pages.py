@@ -8,7 +8,6 @@ from datetime import datetime, timedelta
 from starlette.exceptions import HTTPException
 
 from relay.config.portal_keys import PortalKeys
-from relay.database.connection.pool import Database
 from relay.errors import InvalidFieldError, RelayError
 from relay.model.endpoint import EndpointPolicy
 from relay.operator.endpoints import viewing
@@ -22,16 +21,15 @@ BUSY = "The endpoint could not be changed just now. Open it again to see its sta
 
 @dataclass(frozen=True)
 class Pages:
-    """The base of all handlers. They reach the database only through `scope`, whose tenant is the session's."""
+    """The base of all handlers. They reach a tenant's rows only through `scope`, whose tenant is the session's."""
 
-    database: Database
     policy: EndpointPolicy
     keys: PortalKeys
     templating: Templating
 
     def scope(self, visit: Visit) -> Scope:
         """Returns the tenant of the session."""
-        return Scope(self.database, self.policy, visit.tenant, visit.session.actor)
+        return Scope(visit.pool, self.policy, visit.tenant, visit.session.actor)
 
     async def endpoint(self, visit: Visit) -> viewing.Endpoint:
         """Returns the endpoint in the path. A URL's path is a credential, so a read-only session gets the origin."""
@@ -43,7 +41,7 @@ class Pages:
 
     def revealed(self, visit: Visit, hidden: str) -> str:
         """Returns the job's id or the cursor that a page has hidden. Raises HTTPException 404 for any other text."""
-        text = self.keys.reveal(visit.tenant, hidden)
+        text = self.keys.reveal(visit.owner, hidden)
         if text is None:
             raise HTTPException(404)
         return text

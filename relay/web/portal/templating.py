@@ -28,7 +28,7 @@ class Templating:
 
     def __init__(self, policy: PortalPolicy, keys: PortalKeys) -> None:
         def event_url(visit: Visit, job: EndpointJob, action: str = "") -> str:
-            return visit.url(f"/events/{keys.hide(visit.tenant, str(job.id))}{action}")
+            return visit.url(f"/events/{keys.hide(visit.owner, str(job.id))}{action}")
 
         self._templates = environment("relay.web.portal")
         self._templates.globals.update(

@@ -34,5 +34,5 @@ def unpacked(keys: PortalKeys, visit: Visit, text: str) -> Trial | None:
 
 
 def _context(visit: Visit) -> str:
-    """No tenant contains NUL, so no page takes a result for a job's id or a cursor."""
+    """No `Visit.owner` has two NULs, so no page takes a result for a job's id or a cursor."""
     return f"test\0{visit.session.name}\0{visit.named['endpoint']}"

@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 from starlette.datastructures import QueryParams
 from starlette.responses import RedirectResponse, Response
 
+from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import Given
 from relay.model.portal import Look
 from relay.operator.portal import Session
@@ -16,8 +17,13 @@ FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
 
 
 class Visit(NamedTuple):
-    """`named` has the parameters of the path, and `fields` those of the query or the form. None names the tenant."""
+    """`named` has the parameters of the path, and `fields` those of the query or the form.
 
+    None of them names the tenant or the database. `database` is its name, or "" for a single one.
+    """
+
+    database: str
+    pool: Database
     session: Session
     named: Mapping[str, str]
     fields: QueryParams
@@ -29,6 +35,11 @@ class Visit(NamedTuple):
     def tenant(self) -> str:
         """The only tenant that this request may see."""
         return self.session.tenant
+
+    @property
+    def owner(self) -> str:
+        """Tells the tenant from all others, also from one with its name in another database. No tenant contains NUL."""
+        return f"{self.database}\0{self.tenant}" if self.database else self.tenant
 
     def field(self, name: str) -> str:
         """Returns a field, or "" if it is absent."""

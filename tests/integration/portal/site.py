@@ -12,8 +12,10 @@ import httpx
 
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.portal_keys import PortalKeys
+from relay.database.connection.pool import Database
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.scope import Scope
+from relay.operator.portal import PortalSessions
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE, form_token_of
 from relay.web.portal.visit import FORM_TOKEN
@@ -73,11 +75,12 @@ class Site:
     """One process's portal, and a client that stands for the reverse proxy before it."""
 
     portal: Portal
+    sessions: PortalSessions
     client: httpx.AsyncClient
 
     async def link(self, tenant: str = "acme", **options: Any) -> str:
         """Returns the token of a new link."""
-        return (await self.portal.sessions.link(tenant, **options)).url.partition("#")[2]
+        return (await self.sessions.link(tenant, **options)).url.partition("#")[2]
 
     async def use(self, token: str, cookie: str = "portal_probe=1") -> httpx.Response:
         """Sends a link's token, as the script of its page does."""
@@ -96,14 +99,18 @@ async def site(
     scope: Scope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
 ) -> AsyncIterator[Site]:
     """Serves a portal with the connections and the policy of `scope`, and these keys of the section."""
-    portal = Portal(scope.database, policy(**settings), scope.policy)
+
+    async def pool_of(_: str) -> Database:
+        return scope.database
+
+    portal = Portal(pool_of, policy(**settings), scope.policy)
     async with (
         serve_portal(
             portal.application, host="127.0.0.1", port=port, connections=connections, request_s=request_s
         ) as chosen,
         httpx.AsyncClient(base_url=f"http://127.0.0.1:{chosen}", timeout=60, verify=_TLS, trust_env=False) as client,
     ):
-        yield Site(portal, client)
+        yield Site(portal, PortalSessions(scope.database, policy(**settings), PortalKeys(scope.policy.keys)), client)
 
 
 def event(job_id: int, tenant: str = "acme") -> str:

@@ -7,6 +7,7 @@ import pytest
 
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.erasure import erase_tenant
+from relay.operator.portal import forget_sessions
 from tests.integration.portal.site import BASE, KEYS, site, text
 from tests.integration.tenants.conftest import added, rows, with_policy
 from tests.integration.tenants.policy import FIRST, OTHER
@@ -26,7 +27,7 @@ async def test_a_link_works_once_even_if_it_is_used_several_times_at_once(portal
 
 
 async def test_a_preview_that_fetches_the_link_does_not_use_it(portal):
-    link = await portal.portal.sessions.link("acme")
+    link = await portal.sessions.link("acme")
     address, _, token = link.url.partition("#")
     assert address == "https://app.example/webhooks/open"
     page = await portal.client.get(f"{BASE}/open")
@@ -99,7 +100,7 @@ async def test_an_expired_session_leads_back_to_the_application(portal, connecti
 async def test_revoking_ends_the_links_and_sessions_of_one_tenant(acme, connection):
     async with site(acme, return_url=BACK) as portal:
         customer, other, token = await portal.enter(), await portal.enter("globex"), await portal.link()
-        assert (await portal.portal.sessions.revoke("acme", actor="Ada")).revoked == 2
+        assert (await portal.sessions.revoke("acme", actor="Ada")).revoked == 2
         assert (await customer.get("/", Sec_Fetch_Dest="document")).headers["location"] == BACK
         assert (await portal.use(token)).json()["outcome"] == "used"
         assert (await other.get("/")).status_code == 200
@@ -113,14 +114,14 @@ async def test_erasing_a_tenant_ends_its_sessions(acme, customer, connection):
     assert await rows(connection, "SELECT FROM outbox.portal_session") == []
 
 
-async def test_rows_are_deleted_a_day_after_they_have_expired(portal, connection):
+async def test_rows_are_deleted_a_day_after_they_have_expired(acme, portal, connection):
     await connection.execute(
         "INSERT INTO outbox.portal_session (link_hash, tenant, read_only, actor, expires_at)"
         " SELECT int4send(n), 'acme', false, '', now() - interval '1 h' * CASE n WHEN 1 THEN 23 ELSE 25 END"
         "   FROM generate_series(1, 1500) n"
     )
     await portal.link()
-    await portal.portal.sessions.forget()
+    await forget_sessions(acme.database)
     assert await rows(connection, "SELECT count(*) FROM outbox.portal_session") == [(2,)]
 
 

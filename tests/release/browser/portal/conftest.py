@@ -78,7 +78,7 @@ class History:
 
     async def link(self, tenant: str = "acme") -> str:
         """Returns a new link."""
-        return (await self.site.portal.sessions.link(tenant, label="Acme Ltd")).url
+        return (await self.site.sessions.link(tenant, label="Acme Ltd")).url
 
 
 @pytest.fixture

@@ -31,7 +31,7 @@ async def application(scope, folder, *, target="", directives=""):
     async def answer(arrival):
         if arrival.path not in {"/frame", "/redirect"}:
             return web.Response(text="<title>Shop</title><h1>Settings</h1>", content_type="text/html", headers=ISOLATED)
-        link = (await portal.portal.sessions.link("acme")).url
+        link = (await portal.sessions.link("acme")).url
         if arrival.path == "/redirect":
             return web.Response(status=303, headers={"Location": link})
         return web.Response(text=IFRAME.replace("LINK", link), content_type="text/html")
@@ -66,7 +66,7 @@ async def test_it_works_in_an_iframe_while_third_party_cookies_are_blocked(chrom
         await page.evaluate("document.body.innerHTML += ''")  # renders the iframe again, with its used link
         await expect(frame.get_by_role("heading", name="Endpoints")).to_be_visible()
 
-        await portal.portal.sessions.revoke("acme", actor="test")
+        await portal.sessions.revoke("acme", actor="test")
         await activate(frame.get_by_role("link", name="Topics"))
         await expect(frame.get_by_role("heading", name="Your session has ended")).to_be_visible()
         await activate(frame.get_by_role("link", name="Back to Parcelry"))

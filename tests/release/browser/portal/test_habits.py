@@ -28,7 +28,7 @@ async def opened(browser, scope, path):
     port = free_port()
     async with site(scope, port=port, url=f"http://127.0.0.1:{port}") as portal, tab(browser) as page:
         await page.add_init_script(NOTE_RESTORING)
-        home = await enter(page, (await portal.portal.sessions.link("acme")).url)
+        home = await enter(page, (await portal.sessions.link("acme")).url)
         await page.goto(home + path)
         yield page
 

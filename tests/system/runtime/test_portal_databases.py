@@ -1,0 +1,199 @@
+"""`relay portal` with several databases, each of which has a tenant acme."""
+
+import asyncio
+import contextlib
+import dataclasses
+import socket
+from collections.abc import AsyncIterator
+
+import httpx
+import psycopg
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.config import load
+from relay.config.portal_keys import PortalKeys
+from relay.database.connection.pool import Database
+from relay.operator.portal import PortalSessions
+from relay.web.portal.app import CONNECTIONS
+from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, event, text
+from tests.integration.tenants.conftest import job, rows
+from tests.support.endpoints import SECTION, enable
+from tests.support.ports import free_port
+from tests.support.replica import PATIENCE_S, Installation, Replica
+
+CONNECTED = "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal' AND datname = current_database()"
+
+
+@dataclasses.dataclass
+class Running:
+    """The process, and a client of its port."""
+
+    process: Replica
+    client: httpx.AsyncClient
+    installation: Installation
+
+    @property
+    def keys(self) -> PortalKeys:
+        return PortalKeys(self._settings().resolved_endpoints().keys)
+
+    def _settings(self):
+        return load(environ=self.installation.environment)
+
+    @contextlib.asynccontextmanager
+    async def site(self, name: str, dsn: str) -> AsyncIterator[Site]:
+        """Stores links in the database at `dsn`, and gives them the name of a database."""
+        async with Database(dsn, name="test") as pool:
+            yield Site(None, PortalSessions(pool, self._settings().resolved_portal(), self.keys, name), self.client)
+
+    async def enter(self, name: str, dsn: str) -> Customer:
+        async with self.site(name, dsn) as site:
+            return await site.enter("acme", label=f"Acme {name.title()}")
+
+
+@pytest.fixture
+async def dsns(installation, several):
+    found = several("north", "south")
+    for installation.dsn in found.values():
+        await enable(installation)
+    return found
+
+
+@pytest.fixture
+async def start(installation):
+    async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False, limits=httpx.Limits()) as client:
+
+        async def started(databases, database={}, **portal) -> Running:  # noqa: B006 - never changed
+            port, section = free_port(), {"url": ORIGIN + BASE, "name": "Shop", **portal}
+            installation.configure({}, endpoints=SECTION, portal=section, databases=databases, database=database)
+            process = await installation.spawn("portal", ["portal", "--port", str(port)])
+            await process.event("portal_started")
+            client.base_url = f"http://127.0.0.1:{port}"
+            return Running(process, client, installation)
+
+        yield started
+
+
+def named(dsns):
+    return {"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}}
+
+
+async def connect(dsn):
+    return await psycopg.AsyncConnection.connect(dsn, autocommit=True)
+
+
+async def eventually(condition):
+    async with asyncio.timeout(PATIENCE_S):
+        while not await condition():
+            await asyncio.sleep(0.05)
+
+
+async def test_a_session_reaches_only_the_database_of_its_link(start, dsns, receiver):
+    portal = await start(named(dsns))
+    north, south = [await portal.enter(*each) for each in dsns.items()]
+    fields = {"url": receiver.url("/n"), "topics": "*", "description": "the first one", "database": "south"}
+    added = await north.post("/endpoints/new?database=south", fields)
+    endpoint = added.headers["location"].removeprefix(north.home).partition("/secret")[0]
+    assert ["the first one" in await each.read("/?database=north") for each in (north, south)] == [True, False]
+    assert (await south.get(endpoint)).status_code == 404
+
+    crossed = [
+        await dataclasses.replace(north, token=south.token).get("/"),
+        await dataclasses.replace(south, form_token=north.form_token).post("/endpoints/new", fields),
+    ]
+    assert [each.status_code for each in crossed] == [403, 403]
+
+    await north.submit(f"{endpoint}/test")
+    assert [("Relay-Test" in each.headers, "Relay-Database" in each.headers) for each in receiver.arrivals] == [
+        (True, False)
+    ]
+
+
+async def test_the_url_of_an_event_opens_nothing_in_another_database(start, dsns, receiver):
+    portal, customers, ids = await start(named(dsns)), {}, set()
+    for name, dsn in dsns.items():
+        customers[name] = await portal.enter(name, dsn)
+        await customers[name].post("/endpoints/new", {"url": receiver.url("/"), "topics": "*"})
+        async with await connect(dsn) as connection:
+            ids.add(await job(connection, "acme"))
+    [same_id] = ids
+    page = (await customers["north"].get("/events")).text
+    path = "/events/" + page.partition("/events/")[2].partition('"')[0]
+    assert [(await each.get(path)).status_code for each in customers.values()] == [200, 404]
+    assert (await customers["north"].get(event(same_id))).status_code == 404
+
+
+async def test_a_tenant_does_not_use_up_the_rate_of_its_namesake(start, dsns):
+    portal = await start(named(dsns), requests_per_minute=10)
+    north, south = [await portal.enter(*each) for each in dsns.items()]
+    while (await north.get("/topics")).status_code != 429:
+        north = await portal.enter("north", dsns["north"])
+    assert [(await south.get("/topics")).status_code for _ in range(5)] == [200] * 5
+
+
+async def test_a_link_for_an_unknown_database_looks_like_an_invented_one(start, dsns):
+    portal = await start(named(dsns))
+    async with portal.site("north", dsns["north"]) as site:
+        customer, tokens = await site.enter(), ["invented", portal.keys.token("west"), portal.keys.token()]
+        assert "north" not in await site.link() + customer.home + customer.token + (await customer.get("/")).text
+        assert [(await site.use(each)).json() for each in tokens] == [{"outcome": "used"}] * 3
+    pages = [await dataclasses.replace(customer, token=each).get("/") for each in tokens]
+    assert {(each.status_code, each.text) for each in pages} == {(403, pages[0].text)}
+
+
+async def test_a_silent_database_holds_few_connections_and_delays_no_other(start, dsns):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        west = f"host=127.0.0.1 port={silent.getsockname()[1]} dbname=west"
+        portal = await start(named(dsns | {"west": west}), {"connect_timeout_s": 600}, requests_per_minute=10_000)
+        north = await portal.enter("north", dsns["north"])
+        stuck = dataclasses.replace(north, token=portal.keys.token("west"))
+        flood = [asyncio.create_task(stuck.get("/")) for _ in range(CONNECTIONS // 4)]
+        try:
+            refused = await next(asyncio.as_completed(flood))
+            assert (refused.status_code, "Try again in a minute" in text(refused)) == (503, True)
+            assert "Acme North" in await north.read("/")
+            assert not all(each.done() for each in flood)
+        finally:
+            for each in flood:
+                each.cancel()
+            await asyncio.wait(flood)
+
+
+async def test_old_sessions_are_forgotten_in_every_database_and_no_connection_stays(start, dsns):
+    async with await connect(dsns["north"]) as north, await connect(dsns["south"]) as south:
+        for each in (north, south):
+            await each.execute(
+                "INSERT INTO outbox.portal_session (link_hash, tenant, read_only, actor, expires_at)"
+                " VALUES ('a', 'acme', false, '', now() - interval '2 d')"
+            )
+        gone = f"host=127.0.0.1 port={free_port()} dbname=gone"
+        portal = await start(named({"gone": gone} | dsns), {"connect_timeout_s": 1})
+        await portal.process.event("portal_unavailable", database="gone")
+
+        async def all_gone():
+            queries = ("SELECT FROM outbox.portal_session", CONNECTED)
+            return not any([await rows(each, query) for each in (north, south) for query in queries])
+
+        await eventually(all_gone)
+
+
+async def test_a_listed_database_joins_and_leaves_without_a_restart(start, dsns):
+    async with await connect(dsns["north"]) as control, await connect(dsns["south"]) as south:
+        north_name, south_name = (conninfo_to_dict(each)["dbname"] for each in dsns.values())
+        await control.execute("CREATE TABLE listed (name text, dbname text)")
+        await control.execute("INSERT INTO listed VALUES ('north', %s)", (north_name,))
+        portal = await start({"listed": {"dsn": dsns["north"], "query": "TABLE listed", "every_s": 0.1}})
+
+        await control.execute("INSERT INTO listed VALUES ('south', %s), ('Bad Name', 'x')", (south_name,))
+        await portal.process.event("database_row_refused")
+        customer = await portal.enter("south", dsns["south"])
+        assert "Acme South" in await customer.read("/")
+
+        await control.execute("DELETE FROM listed WHERE name = 'south'")
+
+        async def has_left():
+            return (await customer.get("/")).status_code == 403 and not await rows(south, CONNECTED)
+
+        await eventually(has_left)
+        assert len(portal.process.logged("database_row_refused")) == 1
+        assert await portal.process.stop() == 0
