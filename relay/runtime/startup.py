@@ -62,6 +62,7 @@ def open_pool(
         name=name,
         pool_size=pool_size or database.pool_size,
         stays_connected=stays_connected,
+        frugal=stays_connected,
         prepared_statements=database.prepared_statements,
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,

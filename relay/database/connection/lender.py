@@ -1,10 +1,15 @@
 """Lends the connection that was returned last, since its statements are planned and its server process is warm.
 
-psycopg_pool opens, limits and replaces the connections, but it would lend them in turn.
+psycopg_pool opens, limits and replaces the connections, but it would lend them in turn, so none would ever be unused.
+It would also open another one whenever two borrowers meet, as the loops of an idle replica do every few seconds.
 """
 
 import asyncio
+import contextlib
+import math
+import socket
 import time
+from collections import deque
 from collections.abc import Mapping
 
 import psycopg
@@ -16,25 +21,121 @@ from relay.database.connection.login import Connection
 # The pool replaces an old connection only when it gets the connection back. So the lender returns all kept connections
 # to the pool this many times in their lifetime.
 _CHECKS_OF_AGE = 20
+# The lender is busy if so many borrowers within `idle_s` have found a connection in use.
+_OVERLAPS_IF_BUSY = 100
+# How long a borrower waits for its turn before it asks for a second connection, and how much longer for a further one.
+_PATIENCE_S = 0.1
+_FURTHER_PATIENCE_S = 0.4
+# How long borrowers may go on after the pool is closed.
+_GRACE_S = 1.0
 
 
 class Lender:
-    """Keeps returned connections for the next borrower, unless another one is already waiting at the pool."""
+    """Keeps returned connections for the next borrower, unless another one is already waiting at the pool.
 
-    def __init__(self, pool: AsyncConnectionPool[Connection]) -> None:
+    Those that were not needed for `idle_s` go back to the pool, which closes them. A `frugal` lender that is not busy
+    needs one connection: borrowers wait in line for it, unless it stays away for long.
+    """
+
+    def __init__(self, pool: AsyncConnectionPool[Connection], *, idle_s: float, frugal: bool = False) -> None:
         self._pool = pool
+        self._idle_s = idle_s
+        self._frugal = frugal
         self._kept: list[Connection] = []
+        self._lent: set[Connection] = set()
         self._last: Connection | None = None
-        self._waiting = 0
-        self._checked_s = time.monotonic()
+        # Borrowers that have a connection or are getting one, and those of them that wait at the pool.
+        self._borrowers = self._waiting = 0
+        self._line: list[asyncio.Event] = []
+        self._overlaps_s = deque([-math.inf], maxlen=_OVERLAPS_IF_BUSY)
+        self._checked_s = self._needed_s = time.monotonic()
+        self._trimming: asyncio.Task[None] | None = None
+        self._all_back = asyncio.Event()
 
     def stats(self) -> Mapping[str, int]:
-        """Returns psycopg_pool's statistics, in which kept connections count as available."""
+        """Returns psycopg_pool's statistics, in which kept connections count as available, and the line as waiting."""
         stats = self._pool.get_stats()
-        return {**stats, "pool_available": stats["pool_available"] + len(self._kept)}
+        return {
+            **stats,
+            "pool_available": stats["pool_available"] + len(self._kept),
+            "requests_waiting": stats["requests_waiting"] + len(self._line),
+        }
 
     async def borrow(self) -> Connection:
         """Returns an idle connection, which must go to `give_back`. Raises PoolTimeout if none becomes available."""
+        if not self._frugal or ((self._borrowers or self._line) and self._is_busy()):
+            self._needed_s = time.monotonic()
+        elif self._line or (self._borrowers and not self._kept):
+            await self._wait_in_line()
+        self._borrowers += 1
+        try:
+            connection = await self._usable()
+        except BaseException:
+            self._borrowers -= 1
+            raise
+        self._lent.add(connection)
+        return connection
+
+    async def give_back(self, connection: Connection) -> None:
+        """Takes a borrowed connection back. The pool replaces it if it is closed, and rolls back what was left open."""
+        self._borrowers -= 1
+        self._lent.remove(connection)
+        if self._pool.closed and not self._lent:
+            self._all_back.set()
+        if self._waiting or self._pool.closed or connection.pgconn.transaction_status != TransactionStatus.IDLE:
+            await self._to_pool(connection)
+            return
+        self._kept.append(connection)
+        self._last = connection
+        for turn in self._line[: len(self._kept)]:
+            turn.set()
+        if self._trimming is None and len(self._kept) > self._pool.min_size:
+            self._trimming = asyncio.create_task(self._trim(), name=f"{self._pool.name}-trim")
+
+    async def release(self, but: int = 0) -> None:
+        """Returns the kept connections to the pool, `but` for so many that were used last."""
+        while len(self._kept) > but:
+            await self._to_pool(self._kept.pop(0))
+
+    async def close(self) -> None:
+        """Closes the kept connections of a closed pool, and breaks those that do not come back soon."""
+        for turn in self._line:
+            turn.set()
+        if trimming := self._trimming:
+            trimming.cancel()
+            await asyncio.wait([trimming])
+        await self.release()
+        if self._lent:
+            await _wait(self._all_back, _GRACE_S)
+        for connection in self._lent:
+            _break(connection)
+
+    def _is_busy(self) -> bool:
+        """Counts a borrower that is not the only one. Returns whether there were many lately."""
+        self._overlaps_s.append(time.monotonic())
+        return self._overlaps_s[-1] - self._overlaps_s[0] < self._idle_s
+
+    async def _wait_in_line(self) -> None:
+        """Returns when a connection has come back for this borrower, or when its patience has ended."""
+        turn = asyncio.Event()
+        self._line.append(turn)
+        try:
+            await _wait(turn, _PATIENCE_S)
+            if self._borrowers > 1:
+                await _wait(turn, _FURTHER_PATIENCE_S)
+        finally:
+            self._line.remove(turn)
+        if not self._kept:
+            self._needed_s = time.monotonic()
+
+    async def _trim(self) -> None:
+        """Returns the spare connections to the pool once they are not needed."""
+        while (left_s := self._needed_s + self._idle_s - time.monotonic()) > 0:
+            await asyncio.sleep(left_s)
+        await self.release(but=self._pool.min_size)
+        self._trimming = None
+
+    async def _usable(self) -> Connection:
         if time.monotonic() - self._checked_s > self._pool.max_lifetime / _CHECKS_OF_AGE:
             self._checked_s = time.monotonic()
             for _ in range(self.stats()["pool_available"]):
@@ -46,19 +147,6 @@ class Lender:
                 return connection
             await connection.close()
             await self._to_pool(connection)
-
-    async def give_back(self, connection: Connection) -> None:
-        """Takes a borrowed connection back. The pool replaces it if it is closed, and rolls back what was left open."""
-        if self._waiting or self._pool.closed or connection.pgconn.transaction_status != TransactionStatus.IDLE:
-            await self._to_pool(connection)
-        else:
-            self._kept.append(connection)
-            self._last = connection
-
-    async def release(self) -> None:
-        """Returns the kept connections to the pool."""
-        while self._kept:
-            await self._to_pool(self._kept.pop())
 
     async def _take(self) -> Connection:
         if self._kept:
@@ -74,6 +162,12 @@ class Lender:
         await asyncio.shield(self._pool.putconn(connection))
 
 
+async def _wait(event: asyncio.Event, most_s: float) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(most_s):
+            await event.wait()
+
+
 def _is_open(connection: Connection) -> bool:
     """Whether neither the server nor TCP's keepalive has ended an idle connection. Sends nothing."""
     try:
@@ -83,3 +177,13 @@ def _is_open(connection: Connection) -> bool:
     except psycopg.OperationalError:
         return False
     return True
+
+
+def _break(connection: Connection) -> None:
+    """Makes the statement of a borrower fail. Closing the socket would not wake it."""
+    with contextlib.suppress(psycopg.OperationalError, OSError):
+        shared = socket.socket(fileno=connection.pgconn.socket)
+        try:
+            shared.shutdown(socket.SHUT_RDWR)
+        finally:
+            shared.detach()

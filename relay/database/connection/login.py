@@ -1,7 +1,9 @@
 """Opens connections with the current credentials: cloud tokens and rotated passwords change while a replica runs."""
 
+import asyncio
+import contextlib
 import re
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any, Self
 
@@ -27,6 +29,33 @@ class Login:
         self._dsn = dsn
         #: Why the last login failed: the server refused it, or a file could not be read. None if it was accepted.
         self.refusal: str | None = None
+        #: Why the last attempt to connect failed, whatever the cause. None if it succeeded.
+        self.failure: str | None = None
+        self._attempts: set[asyncio.Timeout] = set()
+        self._ended = False
+
+    @contextlib.asynccontextmanager
+    async def attempt(self) -> AsyncIterator[None]:
+        """Encloses an attempt to connect, and records its `failure`. Raises TimeoutError at `end`, or after it."""
+        if self._ended:
+            raise TimeoutError
+        async with asyncio.timeout(None) as deadline:
+            self._attempts.add(deadline)
+            try:
+                yield
+            except (psycopg.Error, OSError) as error:
+                self.failure = " ".join(str(error).split())
+                raise
+            else:
+                self.failure = None
+            finally:
+                self._attempts.discard(deadline)
+
+    def end(self) -> None:
+        """Cuts off the attempts that are under way, and refuses further ones."""
+        self._ended = True
+        while self._attempts:
+            self._attempts.pop().reschedule(0)
 
     def dsn(self) -> str:
         """Returns the current connection string. Raises errors.InvalidPassword if its file cannot be used."""
@@ -59,7 +88,8 @@ class Connection(AsyncConnection[Any]):
         tried = None
         while (dsn := login.dsn()) != tried:
             try:
-                connection = await super().connect(dsn, **options)
+                async with login.attempt():
+                    connection = await super().connect(dsn, **options)
             except psycopg.OperationalError as error:
                 login.refusal = str(error) if _REFUSED.search(str(error)) else None
                 if login.refusal is None:

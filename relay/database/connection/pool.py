@@ -10,13 +10,14 @@ import psycopg
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import Conninfo, TransactionStatus
-from psycopg_pool import AsyncConnectionPool, PoolTimeout
+from psycopg_pool import PoolTimeout
 
 from relay.database.connection.adapters import adapt
 from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import ERRORS, STANDBY, raise_if_cancelled
 from relay.database.connection.lender import Lender
 from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.connection.supply import Supply
 from relay.database.row import Row
 from relay.database.statements import SQL, Parameters
 from relay.errors import DatabaseUnavailableError
@@ -30,6 +31,8 @@ _LOCK_TIMEOUT_MS = 2_000
 _SHORT_LOCK_TIMEOUT_MS = 250
 # The client gives up on a transaction this much later than the server's statement_timeout.
 _REPLY_MARGIN_S = 2.0
+# psycopg_pool closes one unused connection at a time: so many in `idle_s`.
+_CLOSED_IN_IDLE_TIME = 5
 
 
 def server_name(dsn: str) -> str:
@@ -56,7 +59,11 @@ def server_name(dsn: str) -> str:
 
 
 class Database:
-    """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable."""
+    """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable.
+
+    Connections that were not needed for `idle_s` are closed one by one, except for the last if it `stays_connected`.
+    While a `frugal` pool has little to do, its statements take turns on one connection.
+    """
 
     def __init__(
         self,
@@ -65,6 +72,8 @@ class Database:
         name: str,
         pool_size: int = 4,
         stays_connected: bool = True,
+        frugal: bool = False,
+        idle_s: float = 15.0,
         prepared_statements: bool = True,
         connect_timeout_s: float = 5.0,
         connection_max_age_s: float = 3_600.0,
@@ -74,18 +83,17 @@ class Database:
         self._login = Login(dsn)
         self._statement_timeout_ms = round(statement_timeout_s * 1000)
         self._transaction_timeout_s = statement_timeout_s + _REPLY_MARGIN_S
-        self._pool = AsyncConnectionPool(
-            connection_class=Connection,
+        self._pool = Supply(
+            self._login,
             min_size=1 if stays_connected else 0,
             max_size=pool_size,
-            open=False,
+            max_idle=idle_s / _CLOSED_IN_IDLE_TIME,
             timeout=connect_timeout_s,
             reconnect_timeout=connect_timeout_s,
             max_lifetime=connection_max_age_s,
             configure=partial(_configure, prepare=prepared_statements),
             name=name,
-            kwargs={
-                "login": self._login,
+            options={
                 "on_event_lost": on_event_lost,
                 "autocommit": True,
                 "application_name": name,
@@ -98,15 +106,17 @@ class Database:
                 "tcp_user_timeout": 30_000,
             },
         )
-        self._lender = Lender(self._pool)
+        self._lender = Lender(self._pool, idle_s=idle_s, frugal=frugal)
 
     async def __aenter__(self) -> Self:
         await self._pool.open()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self._lender.release()
-        await self._pool.close(timeout=2)
+        try:
+            await self._pool.close()
+        finally:
+            await self._lender.close()
 
     def pool(self) -> Mapping[str, int]:
         """Returns psycopg_pool's statistics: connections, and requests that wait for one."""
@@ -118,7 +128,7 @@ class Database:
             await self._lender.release()
             await self._pool.wait(timeout=timeout_s)
         except PoolTimeout as error:
-            failed = self._login.refusal or f"could not be reached within {timeout_s:g} s"
+            failed = self._login.refusal or f"could not be reached within {timeout_s:g} s{self._failure()}"
             raise DatabaseUnavailableError(f"the database at {server_name(self._login.dsn())}: {failed}") from error
 
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
@@ -180,7 +190,13 @@ class Database:
             raise_if_cancelled()
             if isinstance(error, PoolTimeout) and self._login.refusal:
                 raise errors.InvalidPassword(self._login.refusal) from error
+            if isinstance(error, PoolTimeout) and self._login.failure:
+                raise PoolTimeout(f"{error}{self._failure()}") from error
             raise
+
+    def _failure(self) -> str:
+        """Returns why the last attempt to connect failed, as the end of a sentence."""
+        return f": {self._login.failure}" if self._login.failure else ""
 
     def _as_outage(self, error: Exception) -> Exception | None:
         """Returns one of UNAVAILABLE for an error that leaves its connection open but unusable; otherwise None."""

@@ -102,7 +102,7 @@ async def test_a_cancelled_task_still_returns_its_connection(database: str, turn
     async with AsyncConnectionPool(
         kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=5
     ) as pool:
-        lender = Lender(pool)
+        lender = Lender(pool, idle_s=60)
         only = await lender.borrow()
         waiter = asyncio.create_task(lender.borrow())
         while not lender.stats()["requests_waiting"]:

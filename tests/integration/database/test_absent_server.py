@@ -1,0 +1,76 @@
+"""A pool whose server refuses connections, or is silent."""
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Iterator
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.pool import Database
+from tests.stress.faults.proxy import Proxy
+
+# No test lasts so long, so a timeout cannot be what ends a wait.
+NEVER_S = 3_600
+
+
+@pytest.fixture
+def port() -> Iterator[socket.socket]:
+    """A port that refuses connections until the test listens on it."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        bound.setblocking(False)  # noqa: FBT003 - it takes no keyword
+        yield bound
+
+
+def dsn_of(port: socket.socket) -> str:
+    return f"host=127.0.0.1 port={port.getsockname()[1]} user=relay dbname=absent"
+
+
+async def test_borrowers_get_the_cause_of_a_refusal_and_leave_nothing_in_the_log_or_the_queue(
+    port: socket.socket, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with Database(dsn_of(port), name="absent", connect_timeout_s=0.2) as pool:
+        errors = await asyncio.gather(*(pool.transact(("now", {})) for _ in range(50)), return_exceptions=True)
+        while not any("Connection refused" in str(each) for each in errors):
+            errors = await asyncio.gather(pool.transact(("now", {})), return_exceptions=True)
+        assert all(isinstance(each, UNAVAILABLE) for each in errors)
+        assert pool.pool()["requests_waiting"] == 0
+        assert pool.pool()["connections_num"] < 25
+    assert not [each for each in caplog.records if each.name.startswith("psycopg")]
+
+
+async def test_closing_ends_an_attempt_to_connect_to_a_silent_server(port: socket.socket) -> None:
+    loop, before = asyncio.get_running_loop(), asyncio.all_tasks()
+    port.listen()
+    async with asyncio.timeout(30):
+        async with Database(dsn_of(port), name="absent", connect_timeout_s=NEVER_S) as pool:
+            borrower = asyncio.create_task(pool.transact(("now", {})))
+            accepted, _ = await loop.sock_accept(port)
+        with pytest.raises(UNAVAILABLE):
+            await borrower
+        assert asyncio.all_tasks() <= before
+        with accepted, contextlib.suppress(ConnectionResetError):
+            while await loop.sock_recv(accepted, 1024):
+                pass
+
+
+async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(database: str) -> None:
+    async with Proxy(int(str(conninfo_to_dict(database)["port"]))) as proxy, asyncio.timeout(30):
+        lent = asyncio.Event()
+
+        async def borrow() -> None:
+            async with pool.transaction() as transaction:
+                proxy.silence()
+                lent.set()
+                await transaction.fetch("now", {})
+
+        dsn = make_conninfo(database, port=proxy.port)
+        async with Database(dsn, name="absent", statement_timeout_s=NEVER_S) as pool:
+            borrower = asyncio.create_task(borrow())
+            await lent.wait()
+        with pytest.raises(UNAVAILABLE):
+            await borrower
+        assert not [each for each in asyncio.all_tasks() if each.get_name().startswith("absent")]

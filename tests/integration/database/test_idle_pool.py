@@ -1,0 +1,66 @@
+"""How many connections a pool keeps when it has little to do."""
+
+import asyncio
+
+from relay.database.connection.pool import Database
+from tests.integration.database.jobs import Jobs
+from tests.integration.database.test_lender import SESSIONS, SIZE, all_sessions, one_session
+
+LOOPS = 6
+
+
+async def meet(pool: Database) -> set[int]:
+    """Runs statements at the same moment, as the loops of an idle replica do. Returns their sessions."""
+    return set(await asyncio.gather(*(one_session(pool) for _ in range(LOOPS))))
+
+
+async def test_a_quiet_pool_returns_to_one_connection_although_its_borrowers_meet(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="lent", pool_size=SIZE, frugal=True, idle_s=0.2) as pool, asyncio.timeout(60):
+        assert len(await all_sessions(pool)) == SIZE
+        # A slow machine may make the pool grow again, so the count starts anew until five rounds in a row needed one.
+        rounds = 0
+        while rounds < 5:
+            used = await meet(pool)
+            rounds = rounds + 1 if len(used) == 1 and used == set(await jobs.value(SESSIONS)) else 0
+            await asyncio.sleep(0.03)  # the pause of the loops
+
+
+async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
+    used: set[int] = set()
+
+    async def work() -> None:
+        while len(used) < SIZE:
+            used.add(await one_session(pool))
+
+    async with Database(database, name="lent", pool_size=SIZE, frugal=True) as pool, asyncio.timeout(60):
+        await asyncio.gather(*(work() for _ in range(LOOPS)))
+    assert len(used) == SIZE
+
+
+async def test_a_long_transaction_does_not_hold_back_the_other_borrowers_of_a_quiet_pool(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE, frugal=True) as pool, pool.transaction() as long:
+        [(own, _)] = await long.fetch("session", {})
+        assert own not in await meet(pool)
+
+
+async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them(database: str) -> None:
+    async with Database(database, name="lent", pool_size=1, frugal=True) as pool:
+        async with pool.transaction():
+            waiters = [asyncio.create_task(one_session(pool)) for _ in range(3)]
+            while pool.pool()["requests_waiting"] < len(waiters):
+                await asyncio.sleep(0)
+        for waiter in waiters[:2]:
+            waiter.cancel()
+        assert await waiters[2] == await one_session(pool)
+
+
+async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_each_use(
+    database: str, jobs: Jobs
+) -> None:
+    lazy = Database(database, name="lent", pool_size=SIZE, stays_connected=False, idle_s=0.2)
+    async with lazy as pool, asyncio.timeout(60):
+        for _ in range(2):
+            assert len(await all_sessions(pool)) == SIZE
+            while await jobs.value(SESSIONS):
+                pass
+        assert pool.pool()["pool_size"] == 0
