@@ -278,13 +278,13 @@ class AdminService:
 
     def ping_request(self, destination: str) -> PingRequest:
         """Returns what `ping` would send. Raises RelayError for an unknown destination."""
-        return request(self._destinations.values(), destination)
+        return request(self._destinations.values(), destination, self.name)
 
     async def ping(self, destination: str, *, actor: str, why: str | None = None) -> Pinged:
         """Sends a test delivery from this replica. Raises RelayError for an unknown destination."""
         # A request cannot be taken back, so a text that would keep it out of the audit log is refused first.
         await self._database.transact(("storable", {"actor": actor, "why": why}))
-        pinged = await ping(self._destinations.values(), destination)
+        pinged = await ping(self._destinations.values(), destination, self.name)
         await record(self._database, pinged, actor=actor, why=why)
         return pinged
 

@@ -11,7 +11,10 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from tests.integration.cli.conftest import SECRETS, Connection, Relay, configure, rows
+from tests.integration.cli.several import Several, Shards, shards
 from tests.support.receiver import Arrival, Receiver, status
+
+__all__ = ["shards"]  # a fixture
 
 
 def point_at(configured: Path, url: str) -> None:
@@ -46,6 +49,14 @@ async def test_a_dry_run_prints_the_request_without_credentials(
     assert head.startswith(f"POST {receiver.url('/hook?…')}\n")
     assert "\nAuthorization: Bearer [withheld]" in head
     assert await rows(connection, "SELECT FROM outbox.operation") == []
+
+
+async def test_a_ping_names_the_chosen_database(shards: Shards, several: Several, receiver: Receiver) -> None:
+    shards.configure(several("north", "south"))
+    shards.file.write_text(shards.file.read_text().replace("http://127.0.0.1:9/hook", receiver.url()))
+    assert "\nRelay-Database: north\n" in (await shards("ping", "billing", "--database", "north", "--dry-run")).out
+    assert (await shards("ping", "billing", "--database", "south")).code == 0
+    assert [each.headers["Relay-Database"] for each in receiver.arrivals] == ["south"]
 
 
 async def test_each_ping_has_its_own_key(relay: Relay, configured: Path) -> None:

@@ -1,0 +1,16 @@
+"""A test delivery looks like one of the database that its route names."""
+
+from dataclasses import replace
+
+from tests.integration.web.site import TOKENS, Site
+from tests.support.receiver import Receiver
+
+
+async def test_a_ping_and_its_dry_run_name_the_database(dashboard: Site, receiver: Receiver) -> None:
+    dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], url=receiver.url())
+    route = "/admin/api/v1/databases/south/destinations/billing/ping"
+    async with dashboard.program(TOKENS["admin"]) as program:
+        shown = await program.post(route, json={"dry_run": True})
+        await program.post(route, json={})
+    assert shown.json()["headers"]["Relay-Database"] == "south"
+    assert [each.headers["Relay-Database"] for each in receiver.arrivals] == ["south"]
