@@ -27,6 +27,9 @@ from relay.model import destination as model
 from relay.model.endpoint import PREFIX, EndpointPolicy
 from relay.model.portal import PortalPolicy
 
+# The length of the list is not known when a replica starts, so it has file descriptors for this many databases.
+_LISTED_AT_LEAST = 256
+
 
 class Settings(BaseSettings):
     """The whole tree. It reads no file and no environment variable; `relay.config.load` does."""
@@ -116,6 +119,14 @@ class Settings(BaseSettings):
     def destination_names(self) -> frozenset[str]:
         """Return the names of all configured destinations, valid or not."""
         return frozenset(self.destinations) | {str(problem.destination) for problem in self._broken}
+
+    def database_connections(self) -> int:
+        """Return for how many connections to PostgreSQL a replica keeps file descriptors."""
+        if not self.databases.is_present:
+            return self.database.pool_size
+        count = len(self.databases.named) + (_LISTED_AT_LEAST if self.databases.listed.is_present else 0)
+        # Each has one more to listen, and two for the dashboard.
+        return count * (self.database.pool_size + 3)
 
     def budgets(self) -> dict[str, int]:
         """Return the `max_attempts` of each destination. That of all endpoints has the start of their names as key."""

@@ -33,5 +33,9 @@ class LoopName(enum.StrEnum):
     ENDPOINT_LAPSE = enum.auto()
     ENDPOINT_ERASURE = enum.auto()
 
-    # The process
+    # Only with the section `databases`
+    REGISTRY = enum.auto()
+
+    # The process; the second only with the section `databases`
     RELOAD = enum.auto()
+    DATABASES = enum.auto()

@@ -46,11 +46,20 @@ class Directory:
         advice = f"databases.listed: {why}" if why else "`relay status` shows the names"
         raise NotFoundError(f"no database has the name {name[:70]!r}; {advice}")
 
-    async def refresh(self) -> None:
-        """Reads the named databases from the settings, and runs the query of the listed ones."""
+    def reconfigure(self) -> None:
+        """Applies changed settings without running the query."""
         if not self._settings().databases.listed.is_present:
             self._rows, self.list_fault, self.row_faults = {}, None, {}
-        elif isinstance(found := await self._read(), str):
+        self.members = self._members()
+
+    async def refresh(self) -> None:
+        """Reads the named databases from the settings, and runs the query of the listed ones."""
+        if self._settings().databases.listed.is_present:
+            self._take(await self._read())
+        self.reconfigure()
+
+    def _take(self, found: Checked | str) -> None:
+        if isinstance(found, str):
             self.list_fault = found
         elif self._rows and not (found.rows or found.faults):
             self.list_fault = _EMPTY
@@ -58,7 +67,6 @@ class Directory:
             kept = {name: self._rows[name] for name in found.faults if name in self._rows}
             self._rows = {row.name: row for row in found.rows} | kept
             self.list_fault, self.row_faults = None, found.faults
-        self.members = self._members()
 
     async def _read(self) -> Checked | str:
         """Returns the list, or why it cannot be used."""

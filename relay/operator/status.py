@@ -112,6 +112,13 @@ class Status:
     endpoints_enabled: bool = False
     endpoints: EndpointSummary | None = None
 
+    @property
+    def has_unfinished(self) -> bool:
+        """Whether any job waits, runs, is unrouted or is a dead letter."""
+        if self.unrouted or (self.endpoints and (self.endpoints.counts.waiting or self.endpoints.counts.dead)):
+            return True
+        return any(each.due or each.later or each.running or each.blocked or each.dead for each in self.destinations)
+
 
 @dataclass(frozen=True, slots=True)
 class Forecast:

@@ -27,7 +27,7 @@ class Beat:
 
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
-    `expires_at`, and `clock` has the database's time.
+    `expires_at`, and `clock` has the database's time. `database` is its name, if there are several.
     """
 
     def __init__(
@@ -40,6 +40,7 @@ class Beat:
         on_expiring: Callable[[], None],
         idle: Callable[[], bool],
         clock: Clock,
+        database: str = "",
     ) -> None:
         self._fleet = fleet
         self._shares = Shares(fleet.name)
@@ -49,6 +50,7 @@ class Beat:
         self._on_expiring = on_expiring
         self._idle = idle
         self._clock = clock
+        self._database = database
         self._resumed: Mapping[str, float] = {}
         self._reported_s = -math.inf
         self._fingerprints_failed = False
@@ -68,7 +70,10 @@ class Beat:
             self._on_expiring()
         queues = self._queues().values()
         outcomes = [
-            found async for some in slices(queues) for each in some if (found := each.outcome(self._reported_s))
+            found
+            async for some in slices(queues)
+            for each in some
+            if (found := each.outcome(self._reported_s, self._database))
         ]
         for name, why in await self._fleet.report(outcomes):
             event(logging.WARNING, "destination_paused", destination=name, why=why)
@@ -91,7 +96,9 @@ class Beat:
         async for some in slices(self._queues().values()):
             now_s, now_epoch_s = time.monotonic(), self._clock.epoch_s()
             abnormal += [
-                (each.destination.name, found) for each in some if (found := each.abnormal(now_s, now_epoch_s))
+                (each.destination.name, found)
+                for each in some
+                if (found := each.abnormal(now_s, now_epoch_s, self._database))
             ]
         abnormal.sort(key=lambda each: ("held", "open", "half_open", None).index(each[1].get("breaker")))
         brief = [

@@ -89,6 +89,7 @@ class Deliverer:
             event(
                 logging.ERROR,
                 "attempt_crashed",
+                database=job.database,
                 job=job.id,
                 destination=destination.name,
                 trace_id=trace_id,

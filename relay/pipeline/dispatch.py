@@ -1,10 +1,12 @@
 """Starts claimed jobs as their destinations have free slots, and says how many more to claim."""
 
 import asyncio
+import contextvars
 import random
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
+from typing import cast
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.claim import Capacity, Limit
@@ -12,25 +14,27 @@ from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discard
 from relay.model.served import ServedDestinations
+from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
 from relay.rules.discard import expiry, may_be_superseded, rejection
 from relay.rules.fair_slots import FairSlots
-from relay.rules.tenant_slots import TenantSlots
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
+_DRAIN_POLL_S = 0.05
 
 Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
 
 
 class Dispatcher:
-    """Runs deliveries concurrently, as far as each destination's flow control and the `connection_budget` allow.
+    """Runs deliveries concurrently, as far as each destination's flow control and the shared `slots` allow.
 
     `group` owns the tasks. `deliver` makes one attempt, `settle` takes its outcome, `remaining_s` returns how long a
     job's lease still lasts, and `wake` asks for a claim for a destination that has free capacity again.
     `look_ahead` takes a job that a later one may supersede, and returns it through `on_seen`. A dispatcher for
-    endpoints has a `tenant_limit`.
+    endpoints belongs to one `database`. That for configured destinations may have the jobs of several
+    (`relay.pipeline.junction`).
     """
 
     def __init__(
@@ -43,13 +47,14 @@ class Dispatcher:
         remaining_s: Callable[[Job], float],
         wake: Callable[[str], None],
         look_ahead: Callable[[Job, Destination], None],
-        payload_budget_bytes: int,
-        connection_budget: int,
+        slots: SharedSlots,
+        payloads: PayloadBudget,
         rng: random.Random,
-        tenant_limit: int | None = None,
+        database: str = "",
     ) -> None:
         self._destinations = destinations
-        self._queues = {name: DestinationQueue(each) for name, each in destinations.items()}
+        self._database = database
+        self._queues = {name: DestinationQueue(each, database) for name, each in destinations.items()}
         # The queues of removed destinations that have open requests. If one is added again, these still use up slots.
         self._removed: dict[str, DestinationQueue] = {}
         self._deliver = deliver
@@ -57,14 +62,18 @@ class Dispatcher:
         self._remaining_s = remaining_s
         self._wake = wake
         self._look_ahead = look_ahead
-        self._payload_budget_bytes = payload_budget_bytes
-        rule = FairSlots(connection_budget) if tenant_limit is None else TenantSlots(connection_budget, tenant_limit)
-        self._slots = SharedSlots(rule, on_admitted=self.reconsider)
+        self._payloads = payloads
+        self._slots = slots
+        slots.on_admitted[database] = self._on_admitted
         self._rng = rng
         self._group = group
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._bytes_held = 0
+        # A task must not inherit the context of the database whose claim happens to start it.
+        self._context = contextvars.copy_context()
+        # Each task, with the database of its current job.
+        self._tasks: dict[asyncio.Task[None], str] = {}
         self._stopping = False
+        # The databases that have stopped while others go on.
+        self._stopped: set[str] = set()
         destinations.watch(self._on_replaced)
 
     def _on_replaced(self, names: Sequence[str]) -> None:
@@ -79,7 +88,8 @@ class Dispatcher:
             if destination is None:
                 self._removed[name] = queues.pop(name)
                 continue
-            queues[name] = queue = queues.get(name) or self._removed.pop(name, None) or DestinationQueue(destination)
+            known = queues.get(name) or self._removed.pop(name, None)
+            queues[name] = queue = known or DestinationQueue(destination, self._database)
             if queue.destination is not destination:
                 queue.configure(destination)
             if destination.tenancy is not None:
@@ -130,13 +140,18 @@ class Dispatcher:
         self._queues[name].cancel_timer()
         self._on_timer(self._queues[name])
 
+    def _on_admitted(self, name: str) -> None:
+        self.reconsider(name)
+        if queue := self._queues.get(name):
+            self._slots.let_lapse(queue, time.monotonic())
+
     def bytes_held(self, name: str) -> int:
         """The payload bytes of a destination's jobs that wait or are in flight."""
         return self._queues[name].bytes_held
 
     def bytes_left(self) -> int:
         """The payload bytes that may still be claimed for all destinations together."""
-        return self._payload_budget_bytes - self._bytes_held
+        return self._payloads.left()
 
     def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
         """Records what the last claim left in the database, so that a free slot can ask for another claim.
@@ -149,11 +164,13 @@ class Dispatcher:
         queue.backlog, queue.retry_backlog, queue.limit = more, retries, limit
         self._slots.end_claim(queue)
 
-    def accept(self, jobs: Sequence[Job]) -> None:
+    def accept(self, jobs: Sequence[Job], *, ahead: bool = False) -> None:
         """Takes claimed jobs; each one starts, waits briefly for a slot, is discarded by a rule, or is released.
 
         A job may be claimed again while its request is open: its lease expired, or a crash of the database lost the
         first claim. It is not sent a second time beside that request. It keeps its new lease until the request ends.
+
+        With `ahead`, the jobs pass some of those that wait.
         """
         changed = set()
         for job in jobs:
@@ -164,28 +181,28 @@ class Dispatcher:
                     self._count_bytes(queue, -len(older.body))
                 self._count_bytes(queue, len(job.body))
                 queue.open_requests[job.key] = job
-            elif current is None:
-                # The destination was removed while the claim was under way.
+            elif current is None or (self._payloads.held > self._payloads.most and current.bytes_held):
+                # While the claim was under way, the destination was removed, or other databases used up the bytes.
                 self._settle(Settlement(job, "pending", charged=False))
             else:
                 self._count_bytes(current, len(job.body))
-                self._admit(current, job)
+                self._admit(current, job, ahead=ahead)
                 changed.add(job.destination)
         for name in changed:
             self._start(self._queues[name])
 
-    def _admit(self, queue: DestinationQueue, job: Job) -> None:
+    def _admit(self, queue: DestinationQueue, job: Job, *, ahead: bool) -> None:
         """Queues a claimed job, unless a rule discards it or may do so."""
-        destination = queue.destination
+        destination, put = queue.destination, queue.put_ahead if ahead else queue.put
         if destination.filter is None and not destination.latest_only:
-            queue.put(job)
+            put(job)
         elif discard := expiry(job, destination, time.monotonic()) or rejection(job, destination):
             self._discard(queue, job, discard)
         elif may_be_superseded(job, destination) and not self._must_not_wait(queue, job):
-            queue.undecided[job.token] = job
+            queue.undecided[job.token, job.database] = job
             self._look_ahead(job, destination)
         else:
-            queue.put(job)
+            put(job)
 
     def _must_not_wait(self, queue: DestinationQueue, job: Job) -> bool:
         """Whether a job is sent without a look for newer versions, because otherwise none might ever be.
@@ -198,7 +215,7 @@ class Dispatcher:
     def on_seen(self, job: Job, discard: Discard | None) -> None:
         """Takes back a job from `look_ahead`, to discard or to send it. Ignores one that was released meanwhile."""
         queue = self._queues.get(job.destination)
-        if queue is None or queue.undecided.pop(job.token, None) is None:
+        if queue is None or queue.undecided.pop((job.token, job.database), None) is None:
             return
         if discard is None:
             queue.put(job)
@@ -206,44 +223,66 @@ class Dispatcher:
         else:
             self._discard(queue, job, discard)
 
-    def stop(self) -> None:
-        """Starts no more jobs and releases the waiting ones; open requests go on."""
-        self._stopping = True
+    def stop(self, database: str | None = None) -> None:
+        """Starts no more jobs of one database, or of any, and releases the waiting ones; open requests go on."""
+        if database is None:
+            self._stopping = True
+            self._slots.forget(self._queues.values())
+        else:
+            self._stopped.add(database)
         for queue in self._queues.values():
-            queue.cancel_timer()
-            self._release_waiting(queue)
+            if self._stopping:
+                queue.cancel_timer()
+            self._release_waiting(queue, database)
 
-    async def drain(self, timeout_s: float) -> int:
-        """Waits up to `timeout_s` seconds for open requests, then cuts off the rest; returns how many.
+    async def drain(self, timeout_s: float, database: str | None = None) -> int:
+        """Waits up to `timeout_s` seconds for the open requests of one database, or of all; then cuts off the rest.
 
-        Their jobs are released: the attempt is not charged.
+        Their jobs are released: the attempt is not charged. Returns how many they are.
         """
-        late: set[asyncio.Task[None]] = set()
-        if self._tasks:
-            _, late = await asyncio.wait(self._tasks, timeout=timeout_s)
-        for task in late:
-            task.cancel()
+        until_s = time.monotonic() + timeout_s
+        # A task that goes on with the job of another database does not end.
+        while (tasks := self._tasks_of(database)) and (left_s := until_s - time.monotonic()) > 0:
+            await asyncio.wait(tasks, timeout=min(left_s, _DRAIN_POLL_S))
+        await asyncio.sleep(0)  # see `cut_off`
+        late = self._cancel_tasks(database)
         if late:
             await asyncio.wait(late)
         return len(late)
 
-    def cut_off(self) -> None:
-        """Cuts off all open requests at once and releases their jobs."""
+    def cut_off(self, database: str | None = None) -> None:
+        """Cuts off the open requests of one database, or of all, at once and releases their jobs."""
         # A task that is cancelled before its first step would not release its job. So the tasks are cancelled in the
         # next turn of the event loop, when all of them have begun.
-        asyncio.get_running_loop().call_soon(self._cancel_tasks)
+        asyncio.get_running_loop().call_soon(self._cancel_tasks, database)
 
-    def _cancel_tasks(self) -> None:
-        for task in self._tasks:
-            task.cancel()
+    def close(self, database: str | None = None) -> None:
+        """Leaves nothing of one database, or of this dispatcher, in what the databases share; after `drain`."""
+        if database is None:
+            self._slots.forget(self._queues.values())
+            del self._slots.on_admitted[self._database]
+            return
+        self._stopped.discard(database)
+        for name, queue in self._queues.items():
+            queue.forget(database)
+            # The requests that were cut off have left their slots free.
+            if queue.waiting or queue.backlog:
+                self.reconsider(name)
+
+    def _tasks_of(self, database: str | None) -> list[asyncio.Task[None]]:
+        return [task for task, its in self._tasks.items() if database in {None, its} and not task.done()]
+
+    def _cancel_tasks(self, database: str | None) -> list[asyncio.Task[None]]:
+        return [task for task in self._tasks_of(database) if task.cancel()]
 
     def _start(self, queue: DestinationQueue) -> None:
         """Starts as many waiting jobs as there are free slots."""
         now_s = time.monotonic()
         while (job := self._next(queue, now_s)) is not None:
-            task = self._group.create_task(self._work(queue, job), name=f"deliver {queue.destination.name}")
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            name = f"deliver {queue.destination.name}"
+            task = self._group.create_task(self._work(queue, job), name=name, context=self._context.copy())
+            self._tasks[task] = job.database
+            task.add_done_callback(self._tasks.pop)
         # A destination that fails may wait in line for minutes.
         stuck = queue.account.waits and queue.account.fails
         if queue.waiting and (self._stopping or stuck or queue.flow.gives_up(now_s)):
@@ -269,7 +308,9 @@ class Dispatcher:
 
     async def _work(self, queue: DestinationQueue, job: Job | None) -> None:
         """Delivers a job, and then others while any can start. A task for each job would cost a tenth more CPU time."""
+        task = cast("asyncio.Task[None]", asyncio.current_task())
         while job is not None:
+            self._tasks[task] = job.database
             try:
                 result = await self._deliver(job, queue.destination)
             except asyncio.CancelledError:
@@ -307,7 +348,7 @@ class Dispatcher:
             self._count_bytes(queue, -len(newest.body))
             return replace(settlement, job=newest)
         # The failure belongs to the older claim. The newest one makes an attempt of its own, if it still may.
-        if self._serves(queue):
+        if self._serves(queue) and newest.database not in self._stopped:
             queue.put(newest)
         else:
             self._release(queue, newest)
@@ -326,7 +367,7 @@ class Dispatcher:
         superseded = settlement.discard is not None and settlement.discard.reason == "superseded"
         free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s)
         turn = superseded or (free and settlement.job.chained < CHAIN_LIMIT)
-        return turn and self._serves(queue) and not self._stopping
+        return turn and self._serves(queue) and not self._stopping and settlement.job.database not in self._stopped
 
     def _discard(self, queue: DestinationQueue, job: Job, discard: Discard) -> None:
         """Settles a job that a rule discards. It has taken no slot, so flow control learns nothing of it."""
@@ -337,11 +378,9 @@ class Dispatcher:
         if discard.reason != "superseded":
             self._wake(queue.destination.name)
 
-    def _release_waiting(self, queue: DestinationQueue) -> None:
-        while queue.waiting:
-            self._release(queue, queue.pop())
-        while queue.undecided:
-            self._release(queue, queue.undecided.popitem()[1])
+    def _release_waiting(self, queue: DestinationQueue, database: str | None = None) -> None:
+        for job in queue.pop_all(database):
+            self._release(queue, job)
 
     def _release(self, queue: DestinationQueue, job: Job) -> None:
         self._count_bytes(queue, -len(job.body))
@@ -349,7 +388,7 @@ class Dispatcher:
 
     def _count_bytes(self, queue: DestinationQueue, change: int) -> None:
         queue.bytes_held += change
-        self._bytes_held += change
+        self._payloads.held += change
 
     def _on_timer(self, queue: DestinationQueue) -> None:
         self._start(queue)

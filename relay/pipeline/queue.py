@@ -30,9 +30,12 @@ _FIRST_WINDOW = 4
 
 
 class DestinationQueue:
-    """One destination: its flow control, its waiting jobs, and how fast its slots become free."""
+    """One destination: its flow control, its waiting jobs, and how fast its slots become free.
 
-    def __init__(self, destination: Destination) -> None:
+    An endpoint belongs to one `database`. The queue of a configured destination has the jobs of all.
+    """
+
+    def __init__(self, destination: Destination, database: str = "") -> None:
         self.destination = destination
         self.flow = FlowControl(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s)
         self._limit_share()
@@ -40,7 +43,8 @@ class DestinationQueue:
             self.flow.narrow(_FIRST_WINDOW)
             self._follow_probing()
         #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
-        self.account = Account(destination.name, destination.tenancy.tenant if destination.tenancy else "")
+        tenant = f"{database} {destination.tenancy.tenant}" if destination.tenancy else ""
+        self.account = Account(destination.name, tenant, database)
         self.short_of_slots = False
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
@@ -48,8 +52,10 @@ class DestinationQueue:
         self.waiting: deque[Job] = deque()
         self.waiting_retries = 0
         #: The jobs of which it is not known yet whether a later one supersedes them. They count as waiting.
-        self.undecided: dict[Token, Job] = {}
+        self.undecided: dict[tuple[Token, str], Job] = {}
         self._put_s = 0.0
+        # Where `put_ahead` puts the next job.
+        self._ahead = 0
         #: Whether the last claim used up its capacity, so that more jobs may be due in the database. `retry_backlog`
         #: says the same of its capacity for retries.
         self.backlog = self.retry_backlog = False
@@ -61,9 +67,10 @@ class DestinationQueue:
         self.bytes_held = 0
         self._timer: asyncio.TimerHandle | None = None
         self._breaker_reported = False
-        # The last failed attempt, and when it ended.
-        self._last_failure: tuple[float, Failure] | None = None
-        self._delivered_s = -math.inf
+        # The last failed attempt and when it ended, and the last delivery. They are kept by database, because a
+        # receiver's answer is about its job, and must not be written to another database.
+        self._last_failure: dict[str, tuple[float, Failure]] = {}
+        self._delivered_s: dict[str, float] = {}
         self._finished = 0
         self._counted_since_s = time.monotonic()
         self._finished_per_s = 0.0
@@ -125,6 +132,13 @@ class DestinationQueue:
         self.waiting_retries += job.is_retry
         self._put_s = time.monotonic()
 
+    def put_ahead(self, job: Job) -> None:
+        """Adds a job as far in front as leaves every second place to the others."""
+        self._ahead = min(self._ahead, len(self.waiting))
+        self.waiting.insert(self._ahead, job)
+        self.waiting_retries += job.is_retry
+        self._ahead += 2
+
     def put_back(self, job: Job) -> None:
         """Adds a job in front of the others."""
         self.waiting.appendleft(job)
@@ -134,7 +148,23 @@ class DestinationQueue:
         """Removes and returns the job that has waited longest."""
         job = self.waiting.popleft()
         self.waiting_retries -= job.is_retry
+        if self._ahead:
+            self._ahead -= 1
         return job
+
+    def pop_all(self, database: str | None) -> list[Job]:
+        """Removes and returns the waiting and undecided jobs of one database, or of all."""
+        jobs = [job for job in (*self.waiting, *self.undecided.values()) if database in {None, job.database}]
+        if jobs:
+            self.waiting = deque(job for job in self.waiting if database not in {None, job.database})
+            self.waiting_retries = sum(job.is_retry for job in self.waiting)
+            self.undecided = {key: job for key, job in self.undecided.items() if database not in {None, job.database}}
+        return jobs
+
+    def forget(self, database: str) -> None:
+        """Forgets the attempts of a database that has left."""
+        self._last_failure.pop(database, None)
+        self._delivered_s.pop(database, None)
 
     def pop_surplus(self, now_s: float) -> Job | None:
         """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
@@ -175,6 +205,31 @@ class DestinationQueue:
         jobs = (self.flow.free(now_s) if slots is None else slots) + prefetch - self._queued(now_s)
         retries = self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
         return Capacity(max(0, jobs), max(0, min(jobs, retries)))
+
+    def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
+        """How many jobs may be claimed for `put_ahead`: as many again as are claimed ahead, or the `usual` number."""
+        prefetch = self._prefetch(now_s)
+        jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
+        retries = self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
+        return Capacity(jobs, max(usual.retries, min(jobs, retries)))
+
+    def room(self, now_s: float) -> int:
+        """How many more jobs may wait or start; negative if too many were claimed."""
+        return self.flow.free(now_s) + self._prefetch(now_s) - self._queued(now_s)
+
+    def has_room_for_retries(self, now_s: float) -> bool:
+        """Whether a retry may be claimed."""
+        return (
+            min(self.room(now_s), self.flow.free_for_retries(now_s) + self._prefetch(now_s) - self.waiting_retries) > 0
+        )
+
+    def wants_claim(self, now_s: float) -> bool:
+        """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""
+        return self.room(now_s) > self._prefetch(now_s) // 2
+
+    def expect(self, *, backlog: bool, retry_backlog: bool) -> None:
+        """Says whether more jobs are due in any database, and lets `ask_for_claim` ask again."""
+        self.backlog, self.retry_backlog, self._claim_asked = backlog, retry_backlog, False
 
     def has_spare_slot(self, now_s: float) -> bool:
         """Whether a slot is free that no waiting job can take."""
@@ -222,9 +277,9 @@ class DestinationQueue:
             self._finished_per_s = self._rate_per_s(now_s)
             self._finished, self._counted_since_s = 0, now_s
         if result.settlement.failure is not None:
-            self._last_failure = now_s, result.settlement.failure
+            self._last_failure[job.database] = now_s, result.settlement.failure
         elif result.settlement.status == "done":
-            self._delivered_s = now_s
+            self._delivered_s[job.database] = now_s
         if (tenancy := self.destination.tenancy) is not None:
             # The row ignores the answer to a former version, so no retry or change would end a wait for it.
             if (health := result.settlement.health) is not None and health.version != tenancy.version:
@@ -245,15 +300,15 @@ class DestinationQueue:
         state = self.flow.state(time.monotonic())
         return Slots(self.destination.name, self.flow.in_flight, self._slots, state)
 
-    def outcome(self, since_s: float) -> tuple[Destination, str | None] | None:
-        """The outcome of its attempts since then, as `Fleet.report` expects it; None if none has ended."""
-        if self._delivered_s > since_s:
+    def outcome(self, since_s: float, database: str = "") -> tuple[Destination, str | None] | None:
+        """The outcome of a database's attempts since then, as `Fleet.report` expects it; None if none has ended."""
+        if self._delivered_s.get(database, -math.inf) > since_s:
             return self.destination, None
-        if self._last_failure is not None and self._last_failure[0] > since_s:
-            return self.destination, self._last_failure[1].detail
+        if (last := self._last_failure.get(database)) is not None and last[0] > since_s:
+            return self.destination, last[1].detail
         return None
 
-    def abnormal(self, now_s: float, now_epoch_s: float) -> dict[str, object]:
+    def abnormal(self, now_s: float, now_epoch_s: float, database: str = "") -> dict[str, object]:
         """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
@@ -270,8 +325,8 @@ class DestinationQueue:
             found["short_of"] = short_of
             if self.account.fails:
                 found["limited"] = True  # more replicas would not deliver its jobs either
-        if self._last_failure is not None and now_s - self._last_failure[0] < _RECENT_S:
-            failed_s, failure = self._last_failure
+        if (last := self._last_failure.get(database)) is not None and now_s - last[0] < _RECENT_S:
+            failed_s, failure = last
             found["error"] = {
                 "at": now_epoch_s - (now_s - failed_s),
                 "class": failure.error_class,

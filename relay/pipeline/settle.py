@@ -22,6 +22,8 @@ _MOST_QUEUED = 2 * _BATCH
 _RETRY_S = 0.5
 # The longest time that a claim waits for queued outcomes to be written.
 _LONGEST_HOLD_S = 1.0
+# The payload budget does not count the outcomes that wait for a slow database, so they keep no larger payload.
+_KEPT_BYTES = 4_096
 
 
 class Settler:
@@ -49,6 +51,8 @@ class Settler:
 
     def put(self, settlement: Settlement) -> bool:
         """Queues a settlement. Returns whether the next step is due sooner than planned."""
+        if len(settlement.job.body) > _KEPT_BYTES:
+            settlement = replace(settlement, job=replace(settlement.job, body=b""))
         if settlement.linger_s:
             self._lingering.append(settlement)
             planned_s = self._lingering_until_s

@@ -9,26 +9,35 @@ from relay.pipeline.queue import DestinationQueue
 from relay.rules.fair_slots import RECENT_S, FairSlots
 from relay.rules.flow_control import Signal
 
+_LAPSE_S = 1.0
+
 
 class SharedSlots:
     """The slots of the connection budget. A queue holds one for each request in flight.
 
     It holds spare ones from when a claim is planned until that claim has returned. Otherwise the destinations of one
-    claim would all count on the same free slots, and their jobs would have to be released. `on_admitted` gets the name
-    of a destination that waited in line and now holds a slot.
+    claim would all count on the same free slots, and their jobs would have to be released. If the slots are
+    `shared` by several databases, spare ones lapse after a second, since the claim at a silent database returns only
+    after its timeout.
     """
 
-    def __init__(self, rule: FairSlots, *, on_admitted: Callable[[str], None]) -> None:
+    def __init__(self, rule: FairSlots, *, shared: bool = False) -> None:
         #: The rule. Other threads may read its counts.
         self.rule = rule
-        self._on_admitted = on_admitted
+        #: For each `Account.database`: what gets the name of a destination that waited in line and now holds a slot.
+        self.on_admitted: dict[str, Callable[[str], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._shared = shared
+        # The queues that may hold spare slots, and since when; the oldest first.
+        self._spare: dict[DestinationQueue, float] = {}
+        self._lapse_timer: asyncio.TimerHandle | None = None
 
     def reserve(self, queue: DestinationQueue, now_s: float) -> Capacity:
         """Takes the slots for a claim, as far as the rule grants them; returns how many jobs may be claimed."""
         account = queue.account
         wanted = max(0, queue.flow.free(now_s) - queue.spare_slots)
         queue.short_of_slots = self._take(queue, wanted, now_s) < wanted
+        self.let_lapse(queue, now_s)
         if not queue.short_of_slots:
             return queue.capacity(now_s)
         # Due jobs may be left, so the end of a request has to ask for another claim.
@@ -38,9 +47,24 @@ class SharedSlots:
 
     def end_claim(self, queue: DestinationQueue) -> None:
         """Gives back the slots that no request has taken."""
+        self._spare.pop(queue, None)
         if spare := queue.spare_slots:
             self.rule.give_back(queue.account, spare)
             self._admit(time.monotonic())
+
+    def let_lapse(self, queue: DestinationQueue, now_s: float) -> None:
+        """Makes sure that the queue's spare slots are given back, even if no claim ends."""
+        if self._shared and queue.spare_slots:
+            self._spare.setdefault(queue, now_s)
+            if self._lapse_timer is None:
+                self._lapse_timer = asyncio.get_running_loop().call_later(_LAPSE_S, self._on_lapse)
+
+    def _on_lapse(self) -> None:
+        before_s = time.monotonic() - _LAPSE_S
+        for queue in [queue for queue, since_s in self._spare.items() if since_s <= before_s]:
+            self.end_claim(queue)
+        loop = asyncio.get_running_loop()
+        self._lapse_timer = loop.call_later(_LAPSE_S / 4, self._on_lapse) if self._spare else None
 
     def take_one(self, queue: DestinationQueue, now_s: float) -> bool:
         """Whether the queue has a slot for one more request, or gets it."""
@@ -73,7 +97,7 @@ class SharedSlots:
 
     def _admit(self, now_s: float) -> None:
         for account in self.rule.admit(now_s):
-            self._on_admitted(account.name)
+            self.on_admitted[account.database](account.name)
         self._set_timer(now_s)
 
     def _set_timer(self, now_s: float) -> None:

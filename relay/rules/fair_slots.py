@@ -74,6 +74,7 @@ class Account:
 
     __slots__ = (
         "answered_s",
+        "database",
         "fails",
         "falters_left",
         "held",
@@ -86,8 +87,9 @@ class Account:
         "waits",
     )
 
-    def __init__(self, name: str, tenant: str = "") -> None:
+    def __init__(self, name: str, tenant: str = "", database: str = "") -> None:
         self.name = name
+        self.database = database
         self.tenant = tenant
         self.held = 0
         #: How many of these it got since it began to fail.

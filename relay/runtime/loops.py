@@ -18,6 +18,9 @@ class Loops:
     def __iter__(self) -> Iterator[Loop]:
         return (self._by_name[name] for name in LoopName if name in self._by_name)
 
+    def __getitem__(self, name: LoopName) -> Loop:
+        return self._by_name[name]
+
     def add(self, name: LoopName, step: Step) -> None:
         """Adds a loop that calls `step` once it is started."""
         self._by_name[name] = Loop(name.value, step, self._rng)

@@ -5,12 +5,18 @@ import logging
 import random
 import secrets
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from relay.config import Settings
 from relay.config.sections import RetentionSection
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.operator.databases import Directory
+from relay.pipeline.junction import Junction
+from relay.pipeline.payloads import PayloadBudget
+from relay.pipeline.slots import SharedSlots
+from relay.rules.fair_slots import FairSlots
+from relay.rules.tenant_slots import TenantSlots
 from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
@@ -18,6 +24,13 @@ from relay.telemetry.tally import Tally
 
 # PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
 _NAME_BYTES = 50
+
+
+class Budgets(NamedTuple):
+    """The connections and payload bytes of the configured destinations, or those of the endpoints."""
+
+    slots: SharedSlots
+    payloads: PayloadBudget
 
 
 class Process:
@@ -34,7 +47,10 @@ class Process:
         self.directory = Directory(lambda: self.settings)
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
+        #: The names of the destinations that are skipped, because their configuration is invalid.
+        self.skipped: frozenset[str] = settings.destination_names() - self.destinations.keys()
         self.senders = senders
+        #: With several databases, each has a tally of its own, and this one counts only lost events.
         self.tally = Tally(self.destinations)
         self.traces = otlp.traces(self.locked_by, continued=settings.tracing.attempts == "child")
         #: The section `endpoints` with its keys; None if it is absent.
@@ -44,13 +60,22 @@ class Process:
         self.group = asyncio.TaskGroup()
         #: The loops that belong to no database.
         self.loops = Loops(self.rng)
-        self.destinations.watch(self.tally.add)
         self.destinations.watch(lambda _names: senders.configured.configure(self.destinations.values()))
+        self.configured_budgets = self._budgets(FairSlots(senders.configured.pool.size))
+        self.endpoint_budgets: Budgets | None = None
+        if self.endpoint_policy is not None and senders.endpoints is not None:
+            limit = self.endpoint_policy.max_in_flight_per_tenant
+            self.endpoint_budgets = self._budgets(TenantSlots(senders.endpoints.pool.size, limit))
+        #: The dispatcher that several databases share; None with a single one.
+        self.junction: Junction | None = None
+        if settings.databases.is_present:
+            slots, payloads = self.configured_budgets
+            self.junction = Junction(self.destinations, group=self.group, slots=slots, payloads=payloads, rng=self.rng)
 
-    @property
-    def payload_part_bytes(self) -> int:
-        """The payload budget of the configured destinations. If there are endpoints, they have as much again."""
-        return self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
+    def _budgets(self, rule: FairSlots) -> Budgets:
+        shared = self.settings.databases.is_present
+        size = self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
+        return Budgets(SharedSlots(rule, shared=shared), PayloadBudget(size, shared=shared))
 
     def retention(self) -> RetentionSection:
         """The section `retention`, as of the last reload."""

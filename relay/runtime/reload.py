@@ -69,7 +69,8 @@ class Reloader:
         if requested or (steady and (polled != self._reloaded or self._refused_why)):
             self._reloaded = polled
             await self._reload(requested=requested)
-        if self._comparison_due:
+        # Each of several databases has a loop for this.
+        if self._comparison_due and self._replica.outbox is not None:
             database, destinations = self._replica.outbox.database, self._configuration.destinations
             await report_differences(database, self._started_with, destinations, self._skipped.keys())
             self._comparison_due = False

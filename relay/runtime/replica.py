@@ -1,42 +1,71 @@
-"""One replica: a process and the outbox that it serves, as signals, reloads, probes and metrics see them."""
+"""One replica: a process and the outboxes that it serves, as signals, reloads, probes and metrics see them."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from relay.config import Settings
 from relay.database.schema.migration import Comparison
 from relay.model.destination import Destination
+from relay.model.loop import LoopName
 from relay.runtime.loop import Loop
+from relay.runtime.member import Member
+from relay.runtime.members import Members
 from relay.runtime.outbox.outbox import Outbox
 from relay.runtime.process import Process
-from relay.runtime.shutdown import shut_down
+from relay.runtime.shutdown import cancel, stop_outbox
+from relay.runtime.sources import sources
 from relay.telemetry.instruments import Sources
 
 
 class Replica:
-    """Serves the outbox in the database that the settings of `process` name."""
+    """Serves the outbox in each database of the settings of `process`."""
 
     def __init__(self, process: Process) -> None:
         self.process = process
-        self.outbox = Outbox(process)
+        several = process.settings.databases.is_present
+        #: The outbox of a single database. The replica neither starts nor is ready without that database.
+        self.outbox = None if several else Outbox(process, process.settings.database, process.tally)
+        #: Several databases, each of which is served whenever it can be.
+        self.several = Members(process) if several else None
         #: Whether the configuration on disk was refused. The previous one then stays in use.
         self.outdated = False
         #: Whether it has begun to claim.
         self.started = False
         self._stop_requested = asyncio.Event()
 
+    @property
+    def members(self) -> Mapping[str, Member]:
+        """Each of several databases by name. Any thread may read them."""
+        return self.several.by_name if self.several else {}
+
+    @property
+    def outboxes(self) -> Sequence[Outbox]:
+        """The outboxes that are served now. Any thread may read them."""
+        return list(filter(None, [self.outbox, *(each.outbox for each in self.members.values())]))
+
     async def run(self) -> None:
         """Runs until `stop`; then finishes what is in flight and writes its outcomes."""
-        async with self.process.group as group:
-            tasks = [*self.outbox.start(), *self.process.loops.start(group)]
+        process = self.process
+        async with process.group as group:
+            tasks = self.outbox.start() if self.outbox else []
+            own_tasks = process.loops.start(group)
             self.started = True
             await self._stop_requested.wait()
-            await shut_down(self.process, self.outbox, tasks)
+            process.loops.stop()
+            # A request that got its connection only late in the drain might be cut off, and then be sent twice.
+            process.senders.stop_handshakes()
+            if self.outbox is not None:
+                await stop_outbox(process, self.outbox, tasks)
+            if self.several is not None:
+                await self.several.stop()
+            await cancel(own_tasks)
 
     def stop(self) -> None:
         """Ends `run`: no more jobs start, and those in flight may finish. A second call cuts them off."""
-        if self.stopping:
-            self.outbox.cut_off()
+        for outbox in self.outboxes:
+            if self.stopping:
+                outbox.cut_off()
+            outbox.stop()
         self._stop_requested.set()
 
     def configure(self, settings: Settings, destinations: Sequence[Destination]) -> None:
@@ -46,7 +75,11 @@ class Replica:
         """
         self.process.settings = settings
         self.process.destinations.replace(destinations)
-        self.outbox.on_configured()
+        self.process.skipped = settings.destination_names() - self.process.destinations.keys()
+        for outbox in self.outboxes:
+            outbox.on_configured()
+        if self.several is not None:
+            self.process.loops.wake(LoopName.DATABASES)
 
     # What the health probes and the metrics read
 
@@ -62,33 +95,19 @@ class Replica:
 
     @property
     def schema(self) -> Comparison | None:
-        """How the database's schema compares with this version's; None before the first sample."""
-        return self.outbox.maintenance.sampler.schema
+        """How a single database's schema compares with this version's; None before the first sample."""
+        return self.outbox.maintenance.sampler.schema if self.outbox else None
 
     @property
     def loops(self) -> Sequence[Loop]:
-        """All loops. Any thread may read them."""
-        return [*self.outbox.loops, *self.process.loops]
+        """The loops without which the replica is not ready: none of those of several databases."""
+        return [*(self.outbox.loops if self.outbox else ()), *self.process.loops]
+
+    @property
+    def loops_by_database(self) -> Mapping[str, Sequence[Loop]]:
+        """The loops of each of several databases."""
+        return {name: list(outbox.loops) for name, each in self.members.items() if (outbox := each.outbox)}
 
     def sources(self) -> Sources:
         """What the metrics are read from."""
-        process, outbox = self.process, self.outbox
-        pipeline, maintenance = outbox.pipeline, outbox.maintenance
-        dispatcher, endpoints = pipeline.configured.dispatcher, pipeline.endpoints
-        return Sources(
-            tally=process.tally,
-            leases_lost=lambda: pipeline.leases.lost,
-            lanes_healed=lambda: maintenance.sweeper.repaired,
-            slots=lambda: [queue.slots() for queue in dispatcher.queues.values()],
-            connections=lambda: process.senders.connections(waiting=dispatcher.slots.waiting),
-            behind_s=lambda: [(each.name, each.behind_s) for each in self.loops],
-            pool=outbox.database.pool,
-            sample=lambda: maintenance.sampler.gauges,
-            sample_age_s=lambda: maintenance.sampler.age_s,
-            outdated=lambda: self.outdated,
-            listening=lambda: outbox.listener.hears if process.settings.replica.notify else None,
-            listen_failures=lambda: outbox.listener.failures,
-            clock_offset_s=lambda: outbox.clock.offset_s,
-            endpoints_cached=lambda: len(endpoints.cache) if endpoints else 0,
-            endpoints_unusable=lambda: endpoints.cache.unusable if endpoints else 0,
-        )
+        return sources(self.process, lambda: self.outboxes, outdated=lambda: self.outdated)

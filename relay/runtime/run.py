@@ -5,7 +5,7 @@ import contextlib
 import gc
 import logging
 import signal
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from typing import NoReturn
 
 from relay import __version__
@@ -19,7 +19,7 @@ from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
-from relay.runtime.startup import retried, usable_schema
+from relay.runtime.startup import STARTUP_S, retried, usable_schema
 from relay.runtime.watchdog import Watchdog
 from relay.telemetry import event, otlp
 from relay.telemetry.series import Series
@@ -41,40 +41,51 @@ async def run(settings: Settings, *, fail: Callable[[RelayError], NoReturn]) -> 
 async def _run(settings: Settings, watchdog: Watchdog) -> None:
     destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
     setting, endpoints = settings.replica.connection_budget, settings.endpoints
-    budget = obtain_budget(setting, pool_size=settings.database.pool_size, endpoints=endpoints.is_present)
+    budget = obtain_budget(setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present)
     process = Process(settings, destinations, Senders.within(budget))
     replica = Replica(process)
-    outbox = replica.outbox
     series = Series(replica.sources(), settings.web.metrics_destinations)
     metrics = otlp.metrics(series, process.locked_by)
     # Health and metrics are available even while the replica waits for the database or stops.
-    async with _web(replica, series):
-        schema = await usable_schema(settings)
-        async with outbox.database, process.senders.opened(), _portal(process):
-            await outbox.prepare(schema)
-            for name, why in skipped.items():
-                event(logging.ERROR, "destination_skipped", destination=name, why=why)
-            await retried(lambda: report_differences(outbox.database, settings, destinations, skipped.keys()))
-            for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
-                event(logging.WARNING, "connection_budget_low", why=why)
-            watchdog.forward_to(lambda number: _stop(replica, number))
-            reload_on_change(replica, Configuration(settings, destinations))
-            event(
-                logging.INFO,
-                "replica_started",
-                replica=process.locked_by,
-                version=__version__,
-                destinations=len(destinations),
-                connection_budget=budget.size,
-                schema=schema.sentence,
-                traces=process.traces is not None,
-            )
-            # With thousands of destinations, a collection that visits all their objects stops deliveries for 0.1 s.
-            gc.freeze()
-            await replica.run()
-            # This comes first, because closing the connections takes seconds if the database is silent.
-            await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
+    async with _web(replica, series), _single_database(replica) as schema, process.senders.opened(), _portal(process):
+        for name, why in skipped.items():
+            event(logging.ERROR, "destination_skipped", destination=name, why=why)
+        for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
+            event(logging.WARNING, "connection_budget_low", why=why)
+        watchdog.forward_to(lambda number: _stop(replica, number))
+        reload_on_change(replica, Configuration(settings, destinations))
+        event(
+            logging.INFO,
+            "replica_started",
+            replica=process.locked_by,
+            version=__version__,
+            destinations=len(destinations),
+            connection_budget=budget.size,
+            schema=schema,
+            traces=process.traces is not None,
+        )
+        # With thousands of destinations, a collection that visits all their objects stops deliveries for 0.1 s.
+        gc.freeze()
+        await replica.run()
+        # This comes first, because closing the connections takes seconds if the database is silent.
+        await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
     event(logging.INFO, "replica_stopped", replica=process.locked_by)
+
+
+@contextlib.asynccontextmanager
+async def _single_database(replica: Replica) -> AsyncIterator[str | None]:
+    """Waits for a single database, and yields a sentence about its schema. Several databases do not delay the start."""
+    process, outbox = replica.process, replica.outbox
+    if outbox is None:
+        yield None
+        return
+    settings, destinations = process.settings, list(process.destinations.values())
+    schema = await usable_schema(settings)
+    async with outbox.database:
+        await outbox.database.wait(STARTUP_S)
+        await retried(lambda: outbox.prepare(schema))
+        await retried(lambda: report_differences(outbox.database, settings, destinations, process.skipped))
+        yield schema.sentence
 
 
 def _web(replica: Replica, series: Series) -> contextlib.AbstractAsyncContextManager[None]:

@@ -1,4 +1,4 @@
-"""Stops a replica: it starts no more jobs, waits for the open requests, and then writes the last outcomes.
+"""Stops serving a database: the replica starts no more jobs, waits for open requests, and writes the last outcomes.
 
 Every wait has a limit, so that a silent database leaves time for the steps after it.
 """
@@ -8,6 +8,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Collection
+from typing import Any
 
 from relay.database.connection.faults import ERRORS
 from relay.maintenance.gauges import Sampler
@@ -25,19 +26,16 @@ _SAMPLE_S = 1.0
 _CANCEL_S = 0.5
 
 
-async def shut_down(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
-    """Ends all loops and their `tasks`. Open requests may finish within `replica.drain_s`; then they are cut off."""
+async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
+    """Ends its loops and their `tasks`. Open requests may finish within `replica.drain_s`; then they are cut off."""
     began_s = time.monotonic()
     drain_s, grace_s = process.settings.replica.drain_s, process.settings.replica.termination_grace_s
-    process.loops.stop()
     outbox.stop()
-    # A request that got its connection only late in the drain might be cut off, and then be sent twice.
-    process.senders.stop_handshakes()
     if cut_off := await outbox.drain(began_s + drain_s):
         event(logging.WARNING, "drain_cut_off", jobs=cut_off, drain_s=drain_s)
     deadline_s = min(time.monotonic() + _SETTLE_S, began_s + grace_s - _CLOSING_S)
     await _write_last_outcomes(outbox.pipeline.settler, deadline_s)
-    await _cancel(tasks)
+    await cancel(tasks)
     await _write_last_sample(outbox.maintenance.sampler)
 
 
@@ -58,12 +56,12 @@ async def _write_last_sample(sampler: Sampler) -> None:
 
     task = asyncio.create_task(write(), name="last sample")
     await asyncio.wait([task], timeout=_SAMPLE_S)
-    await _cancel([task])
+    await cancel([task])
     if not task.cancelled():
         task.result()
 
 
-async def _cancel(tasks: Collection[asyncio.Task[None]]) -> None:
+async def cancel(tasks: Collection[asyncio.Future[Any]]) -> None:
     """Cancels the tasks until they have ended.
 
     After the first cancellation psycopg asks the server to cancel the statement, and waits up to 10 s. The second ends

@@ -1,6 +1,7 @@
 """The health probes `/startupz`, `/readyz` and `/livez`. Each lists the reasons for a failure, one on each line.
 
-An unreachable receiver fails none of them: backoff, circuit breakers and dead letters deal with that.
+An unreachable receiver fails none of them: backoff, circuit breakers and dead letters deal with that. Nor does one of
+several databases that cannot be used, since a restart or a failed rollout would harm the others.
 """
 
 import time
@@ -15,7 +16,7 @@ from relay.database.schema.migration import Comparison
 from relay.model.loop import LoopName
 
 # These loops need no statement to succeed, so their progress does not show that the database answers.
-_WITHOUT_DATABASE = {LoopName.RELOAD, LoopName.GLANCE, LoopName.SUPERSEDE, LoopName.SCAN}
+_WITHOUT_DATABASE = {LoopName.RELOAD, LoopName.REGISTRY, LoopName.GLANCE, LoopName.SUPERSEDE, LoopName.SCAN}
 
 _FAULTS: Mapping[str, str] = {
     "database_away": "the database is unreachable",
@@ -55,6 +56,9 @@ class ReplicaState(Protocol):
 
     @property
     def loops(self) -> Sequence[LoopState]: ...
+
+    @property
+    def loops_by_database(self) -> Mapping[str, Sequence[LoopState]]: ...
 
 
 class Health:
@@ -100,7 +104,13 @@ class Health:
         If all loops are stuck, the database does not answer. A restart would not help, and would lose the outcomes that
         are not written yet.
         """
-        loops = self._replica.loops
+        return self._stuck(self._replica.loops) + [
+            f"{sentence} in database {name}"
+            for name, loops in self._replica.loops_by_database.items()
+            for sentence in self._stuck(loops)
+        ]
+
+    def _stuck(self, loops: Sequence[LoopState]) -> list[str]:
         since_s = time.monotonic() - self._stall_s
         database_answers = any(each.succeeded_s > since_s for each in loops if each.name not in _WITHOUT_DATABASE)
         return [

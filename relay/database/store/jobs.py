@@ -19,6 +19,8 @@ from relay.model.endpoint import EndpointPolicy
 from relay.rules import endpoint_attempt
 
 _CLAIM_TRIES = 4
+# One series for the process, since a database that leaves and joins again gets a new store.
+_SERIALS = itertools.count(1)
 
 
 class Store:
@@ -30,6 +32,7 @@ class Store:
     writes what attempts say about endpoints.
 
     `on_unread` gets the `locked_by` of a statement that may have started jobs, if there was no memory for its result.
+    `name` is that of the database, if there are several.
     """
 
     def __init__(
@@ -41,6 +44,7 @@ class Store:
         keep_done: bool = True,
         endpoints: EndpointPolicy | None = None,
         on_unread: Callable[[str], None] = lambda _locked_by: None,
+        name: str = "",
     ) -> None:
         self._on_unread = on_unread
         self.database = database
@@ -48,7 +52,7 @@ class Store:
         #: Whether delivered jobs stay in the table.
         self.keep_done = keep_done
         self._replica = locked_by
-        self._serials = itertools.count(1)
+        self._name = name
         #: How long a claim of this replica is valid.
         self.lease_s = float(lease_s)
 
@@ -93,7 +97,7 @@ class Store:
             sent_s = time.monotonic()
             claim = {"destination": name, "width": width, "locked_by": locked_by, "lease_s": self.lease_s}
             [found] = await self.database.transact(("claim_few", claim))
-            return rows.claimed_few(found, locked_by, sent_s, width=width)
+            return rows.claimed_few(found, locked_by, sent_s, self._name, width=width)
 
     async def _claim(self, execute: Callable[..., Awaitable[Sequence[Row]]], payload_bytes: int) -> Claimed:
         """Executes claim.sql with a new lease, and tries again after a conflict."""
@@ -102,7 +106,7 @@ class Store:
                 with self._lease() as locked_by:
                     sent_s = time.monotonic()
                     lease = {"locked_by": locked_by, "lease_s": self.lease_s, "payload_bytes": payload_bytes}
-                    return rows.claimed(await execute(lease, narrow=tries > 2), locked_by, sent_s)
+                    return rows.claimed(await execute(lease, narrow=tries > 2), locked_by, sent_s, self._name)
             except CONFLICTS:
                 if tries == _CLAIM_TRIES:
                     raise
@@ -147,7 +151,8 @@ class Store:
         if any(s.discard for s in batch):
             sent_s, discards = time.monotonic(), rows.discarded_parameters(batch, patient=patient)
             ours, *found = await self.database.transact(("settle_discarded", discards), *advance)
-            return rows.with_discarded(rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s), ours)
+            settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._name)
+            return rows.with_discarded(settled, ours)
         written = rows.outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
         outcomes = {**written, **rows.failure_parameters(batch), "replica": self._replica}
         gone = {s.job.destination: s.failure.detail for s in batch if s.pauses and s.failure}
@@ -163,7 +168,7 @@ class Store:
         sent_s = time.monotonic()
         ours, *found = await self.database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *wakes)
         probe_in_s = found.pop(0)[0].probe_in_s if health else None
-        settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s)
+        settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._name)
         return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)
 
     def _endpoint_outcomes(self, settlements: Sequence[Settlement]) -> list[tuple[str, Parameters]]:
@@ -224,7 +229,7 @@ class Store:
     @contextlib.contextmanager
     def _lease(self) -> Iterator[str]:
         """Yields the `locked_by` for the leases of one statement, a new one each time that it is sent."""
-        locked_by = f"{self._replica} {next(self._serials):x}"
+        locked_by = f"{self._replica} {next(_SERIALS):x}"
         try:
             yield locked_by
         except Exception as error:

@@ -40,7 +40,7 @@ def claim_parameters(ranges: Sequence[Range], *, narrow: bool) -> Parameters:
     }
 
 
-def claimed(rows: Sequence[Row], locked_by: str, sent_s: float) -> Claimed:
+def claimed(rows: Sequence[Row], locked_by: str, sent_s: float, database: str) -> Claimed:
     """Converts the rows of claim.sql, which was sent as `locked_by` at `sent_s` (monotonic).
 
     Rows with an id are started jobs, the others are scanned ranges.
@@ -51,13 +51,15 @@ def claimed(rows: Sequence[Row], locked_by: str, sent_s: float) -> Claimed:
             last = Cursor(row.last_run_at, row.last_id)
             scanned.append(Scanned(row.destination, row.priority, row.scanned, last, row.retries))
         else:
-            jobs.append(_job(row, locked_by, sent_s))
+            jobs.append(_job(row, locked_by, sent_s, database))
     return Claimed(jobs, scanned)
 
 
-def claimed_few(rows: Sequence[Row], locked_by: str, sent_s: float, *, width: int) -> tuple[list[Job], bool]:
+def claimed_few(
+    rows: Sequence[Row], locked_by: str, sent_s: float, database: str, *, width: int
+) -> tuple[list[Job], bool]:
     """Converts the rows of claim_few.sql to the started jobs, and whether others may be due."""
-    jobs = [_job(row, locked_by, sent_s) for row in rows if row.id is not None]
+    jobs = [_job(row, locked_by, sent_s, database) for row in rows if row.id is not None]
     due = rows[0].due
     return jobs, due >= width or due > len(jobs)
 
@@ -69,7 +71,7 @@ def first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
     return found, math.inf if last.next_due_s is None else last.next_due_s
 
 
-def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
+def _job(row: Row, locked_by: str, sent_s: float, database: str, chained: int = 0) -> Job:
     """Returns a started job from a row of claim.sql, claim_few.sql or settle_lanes.sql."""
     # This runs for every job, and `Row.into` or keyword arguments would take several times as long.
     return Job(
@@ -94,6 +96,7 @@ def _job(row: Row, locked_by: str, sent_s: float, chained: int = 0) -> Job:
         row.revived,
         row.tenant,
         row.endpoint_version,
+        database,
     )
 
 
@@ -190,14 +193,14 @@ def lanes_of(batch: Sequence[Settlement]) -> dict[tuple[str, str], bool]:
 
 
 def settled(
-    rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float
+    rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float, database: str
 ) -> Settled:
     """Converts the rows of settle.sql and settle_lanes.sql, sent as `locked_by` at `sent_s` (monotonic)."""
     chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch if s.chain}
     started, due = list[Job](), list[str]()
     for row in lanes:
         if row.started:
-            started.append(_job(row, locked_by, sent_s, chained[row.destination, row.entity_key]))
+            started.append(_job(row, locked_by, sent_s, database, chained[row.destination, row.entity_key]))
         else:
             due.append(row.destination)
     return Settled(frozenset(batch[row.ordinal - 1].job.token for row in rows), started, due)

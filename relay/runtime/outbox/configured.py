@@ -15,6 +15,7 @@ from relay.pipeline.claim.glance import Glance
 from relay.pipeline.claim.policy import ClaimPolicy
 from relay.pipeline.claim.scout import Scout
 from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.junction import Inlet, Stages
 from relay.pipeline.supersede import Superseder
 from relay.runtime.outbox.trunk import Trunk
 
@@ -24,19 +25,21 @@ class Configured:
 
     def __init__(self, trunk: Trunk, discards: Discards, *, held_rows: Callable[[], float]) -> None:
         process, loops, store = trunk.process, trunk.loops, trunk.store
-        destinations, sender = process.destinations, process.senders.configured
+        destinations, (slots, payloads) = trunk.destinations, process.configured_budgets
         self._loops = loops
-        self.dispatcher = Dispatcher(
-            destinations,
-            group=process.group,
-            deliver=trunk.deliver_with(sender),
+        stages = Stages(
+            deliver=trunk.deliver_with(process.senders.configured),
             settle=trunk.settle,
             remaining_s=trunk.remaining_s,
             wake=lambda name: self.claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
             look_ahead=self._look_ahead,
-            payload_budget_bytes=process.payload_part_bytes,
-            connection_budget=sender.pool.size,
-            rng=process.rng,
+        )
+        self.dispatcher: Dispatcher | Inlet = (
+            Dispatcher(
+                destinations, group=process.group, **stages._asdict(), slots=slots, payloads=payloads, rng=process.rng
+            )
+            if process.junction is None
+            else Inlet(process.junction, trunk.name, stages)
         )
         self.claims: ClaimPolicy = ClaimPolicy(
             destinations,
@@ -52,7 +55,7 @@ class Configured:
         self._fleet = Fleet(trunk.database, destinations, name=process.locked_by)
         claimer = Claimer(store, self.claims, on_claimed=trunk.on_claimed)
         scout = Scout(store, self.claims, fronts=Fronts(trunk.database, destinations), held_rows=held_rows)
-        loops.add(LoopName.CLAIM, trunk.hold_back(claimer.step))
+        loops.add(LoopName.CLAIM, trunk.hold_back(payloads.counted(claimer.step)))
         loops.add(LoopName.SCOUT, scout.step)
         loops.add(LoopName.GLANCE, Glance(store, self.claims, crowded=lambda: self.dispatcher.slots.crowded).step)
         loops.add(LoopName.BEAT, self._beat(trunk).step)
@@ -71,6 +74,7 @@ class Configured:
             on_expiring=lambda: self._loops.wake(LoopName.EXPIRE),
             idle=lambda: self.claims.idle,
             clock=trunk.clock,
+            database=trunk.name,
         )
 
     def _look_ahead(self, job: Job, destination: Destination) -> None:

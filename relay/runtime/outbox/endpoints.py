@@ -1,7 +1,8 @@
 """The pipeline's branch for endpoints: a second dispatcher and claim policy, of the same classes as the first.
 
 They have slots, connections and payload bytes of their own, so that no number of endpoints delays a configured
-destination. The leases, the settler and all statements of the lane protocol are shared.
+destination. The endpoints of all databases share those. The leases, the settler and all statements of the lane
+protocol are shared with the configured destinations.
 """
 
 import time
@@ -21,12 +22,13 @@ from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.endpoints.cache import EndpointCache
 from relay.pipeline.endpoints.scout import EndpointScout
 from relay.runtime.outbox.trunk import Trunk
+from relay.runtime.process import Budgets
 
 
 class Endpoints:
     """Claims, dispatches and delivers the jobs of the endpoints that its scout has loaded into `cache`."""
 
-    def __init__(self, trunk: Trunk, policy: EndpointPolicy, sender: Sender) -> None:
+    def __init__(self, trunk: Trunk, policy: EndpointPolicy, sender: Sender, budgets: Budgets) -> None:
         process, loops, replica = trunk.process, trunk.loops, trunk.process.settings.replica
         self._policy = policy
         self._keyring = Keyring(policy.keys)
@@ -42,10 +44,10 @@ class Endpoints:
             remaining_s=trunk.remaining_s,
             wake=lambda name: self._claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
             look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
-            payload_budget_bytes=process.payload_part_bytes,
-            connection_budget=budget,
-            tenant_limit=policy.max_in_flight_per_tenant,
+            slots=budgets.slots,
+            payloads=budgets.payloads,
             rng=process.rng,
+            database=trunk.name,
         )
         self._claims: ClaimPolicy = ClaimPolicy(
             served,
@@ -72,7 +74,7 @@ class Endpoints:
             on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
         )
-        loops.add(LoopName.ENDPOINT_CLAIM, trunk.hold_back(claimer.step))
+        loops.add(LoopName.ENDPOINT_CLAIM, trunk.hold_back(budgets.payloads.counted(claimer.step)))
         loops.add(LoopName.ENDPOINT_SCOUT, self._scout.step)
 
     def wake(self, name: str) -> None:

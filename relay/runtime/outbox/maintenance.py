@@ -16,8 +16,10 @@ from relay.maintenance.retention import Retainer
 from relay.maintenance.routing import Router
 from relay.maintenance.sweep import Sweeper
 from relay.model.loop import LoopName
+from relay.model.served import ServedDestinations
 from relay.runtime.loops import Loops
 from relay.runtime.process import Process
+from relay.telemetry.tally import Tally
 
 
 class Maintenance:
@@ -30,15 +32,17 @@ class Maintenance:
         clock: Clock,
         loops: Loops,
         *,
+        destinations: ServedDestinations,
+        tally: Tally,
         store: Store,
         discards: Discards,
         wake: Callable[[str], None],
     ) -> None:
-        destinations, retention, policy = process.destinations, process.retention, process.endpoint_policy
+        retention, policy = process.retention, process.endpoint_policy
         actor, rng = process.locked_by, process.rng
         #: Reads the gauges that need a query, and compares the schema.
         self.sampler = Sampler(
-            database, process.tally, locked_by=actor, clock=clock, every_s=lambda: 2 * retention().sweep_s, rng=rng
+            database, tally, locked_by=actor, clock=clock, every_s=lambda: 2 * retention().sweep_s, rng=rng
         )
         self.sweeper = Sweeper(
             store,
@@ -46,7 +50,7 @@ class Maintenance:
             retention,
             from_mark=lambda age_s: unfinished_since(database, self.sampler.mark, older_than_s=age_s),
             wake=wake,
-            on_reclaimed=process.tally.reclaimed,
+            on_reclaimed=tally.reclaimed,
             rng=rng,
             endpoints=policy.template if policy else None,
         )

@@ -4,37 +4,56 @@ import asyncio
 import contextlib
 import time
 
+from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
 from relay.database.store.clock import Clock
 from relay.model.loop import LoopName
 from relay.model.notification import Command
+from relay.model.served import ServedDestinations
 from relay.pipeline.listen import Listener
 from relay.runtime.loops import Loops
 from relay.runtime.outbox.maintenance import Maintenance
 from relay.runtime.outbox.pipeline import Pipeline
 from relay.runtime.process import Process
-from relay.runtime.startup import STARTUP_S, open_pool, retried
+from relay.runtime.startup import open_pool
+from relay.telemetry.tally import Tally
 
 # A stopping replica leaves the fleet once these loops have ended.
 _CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.BEAT)
 # These loops write outcomes and renew leases, which the open requests of a stopping replica still need.
 _UNTIL_THE_END = (LoopName.SETTLE, LoopName.RENEW)
 # These loops ask for the configuration in each step, and their pauses may be long.
-_WOKEN_BY_RELOAD = (LoopName.BEAT, LoopName.RECLAIM, LoopName.HEAL, LoopName.SCAN, LoopName.RETAIN, LoopName.SAMPLE)
+_WOKEN_BY_RELOAD = (
+    LoopName.BEAT,
+    LoopName.RECLAIM,
+    LoopName.HEAL,
+    LoopName.SCAN,
+    LoopName.RETAIN,
+    LoopName.SAMPLE,
+    LoopName.REGISTRY,
+)
+# While one of these loops is overdue, jobs wait.
+_DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_SCOUT)
 
 
 class Outbox:
     """The outbox of one database, as `process` serves it.
 
-    The caller enters `database`, and then calls `prepare`, `start`, `stop` and `drain` in this order.
+    The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `close` in this order.
     """
 
-    def __init__(self, process: Process) -> None:
-        settings, name = process.settings, process.connection_name
+    def __init__(self, process: Process, section: DatabaseSection, tally: Tally) -> None:
+        name = process.connection_name
         self._process = process
-        self.database = open_pool(settings.database, name, on_event_lost=process.report_lost_event)
+        # A copy, so that the process keeps no watcher of a database that has left.
+        self._destinations = ServedDestinations(process.destinations.values())
+        tally.add(self._destinations)
+        self._destinations.watch(tally.add)
+        #: Set when the connection string may lead to another server than before.
+        self.in_doubt = asyncio.Event()
+        self.database = open_pool(section, name, on_event_lost=process.report_lost_event)
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
         self.loops = Loops(process.rng)
@@ -43,6 +62,9 @@ class Outbox:
             self.database,
             self.clock,
             self.loops,
+            name=section.name,
+            destinations=self._destinations,
+            tally=tally,
             hears=lambda: self.listener.hears,
             held_rows=lambda: self.maintenance.sampler.held_rows,
         )
@@ -51,28 +73,36 @@ class Outbox:
             self.database,
             self.clock,
             self.loops,
+            destinations=self._destinations,
+            tally=tally,
             store=self.pipeline.store,
             discards=self.pipeline.discards,
             wake=self.pipeline.wake,
         )
         self.listener: Listener = Listener(
-            settings.database.current_listen_dsn,
-            settings.database.current_dsn,
+            section.current_listen_dsn,
+            section.current_dsn,
             on_notify=self._on_notify,
-            on_gap=self.pipeline.on_gap,
-            connect_timeout_s=settings.database.connect_timeout_s,
-            connection_max_age_s=settings.database.connection_max_age_s,
+            on_gap=self._on_gap,
+            connect_timeout_s=section.connect_timeout_s,
+            connection_max_age_s=section.connection_max_age_s,
             name=f"{name} listen",
             rng=process.rng,
         )
         self._claiming: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
 
+    @property
+    def looked_s(self) -> float:
+        """When the scout last looked for jobs, or since when a claim or a settle is overdue (monotonic)."""
+        behind_s = max(each.behind_s for each in self.loops if each.name in _DELIVERING)
+        return min(self.loops[LoopName.SCOUT].succeeded_s, time.monotonic() - behind_s)
+
     async def prepare(self, schema: Comparison) -> None:
-        """Waits for the database, refuses one that cannot be served, and reads its clock."""
-        await self.database.wait(STARTUP_S)
-        await retried(lambda: refuse_problems(schema, self.database))
-        await retried(self._read_clock)
+        """Refuses a database that cannot be served, and reads its clock."""
+        await refuse_problems(schema, self.database)
+        async with self.database.transaction() as transaction:
+            await self.clock.compare(transaction)
 
     def start(self) -> list[asyncio.Task[None]]:
         """Starts the loops and the listener. Returns their tasks, which the caller cancels after `drain`."""
@@ -87,9 +117,11 @@ class Outbox:
 
     def on_configured(self) -> None:
         """Applies the settings that a reload has given the process."""
+        self._destinations.replace(self._process.destinations.values())
         self.pipeline.store.keep_done = self._process.retention().done_s > 0
-        for name in _WOKEN_BY_RELOAD:
-            self.loops.wake(name)
+        for each in self.loops:
+            if each.name in _WOKEN_BY_RELOAD:
+                each.wake()
 
     def stop(self) -> None:
         """Starts no more jobs and releases the waiting ones. Open requests go on, and their outcomes are written."""
@@ -116,9 +148,14 @@ class Outbox:
         for dispatcher in self.pipeline.dispatchers:
             dispatcher.cut_off()
 
-    async def _read_clock(self) -> None:
-        async with self.database.transaction() as transaction:
-            await self.clock.compare(transaction)
+    def close(self) -> None:
+        """Leaves nothing in what the databases of the process share."""
+        for dispatcher in self.pipeline.dispatchers:
+            dispatcher.close()
+
+    def _on_gap(self) -> None:
+        self.in_doubt.set()
+        self.pipeline.on_gap()
 
     async def _claim(self) -> None:
         """Runs the claims and the beat; after that, tells the others that this replica starts no more jobs."""

@@ -15,8 +15,10 @@ from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discarded
 from relay.model.endpoint import is_endpoint
 from relay.model.loop import LoopName
+from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.junction import Inlet
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.settle import Settler
 from relay.runtime.loops import Loops
@@ -24,6 +26,7 @@ from relay.runtime.outbox.configured import Configured
 from relay.runtime.outbox.endpoints import Endpoints
 from relay.runtime.outbox.trunk import Trunk
 from relay.runtime.process import Process
+from relay.telemetry.tally import Tally
 
 
 class Pipeline:
@@ -39,11 +42,14 @@ class Pipeline:
         clock: Clock,
         loops: Loops,
         *,
+        name: str,
+        destinations: ServedDestinations,
+        tally: Tally,
         hears: Callable[[], bool],
         held_rows: Callable[[], float],
     ) -> None:
-        replica, policy, endpoint_sender = process.settings.replica, process.endpoint_policy, process.senders.endpoints
-        self._tally = process.tally
+        replica, policy, sender = process.settings.replica, process.endpoint_policy, process.senders.endpoints
+        self._tally = tally
         self._traces = process.traces
         self._loops = loops
         self.store = Store(
@@ -53,6 +59,7 @@ class Pipeline:
             keep_done=process.retention().done_s > 0,
             endpoints=policy,
             on_unread=self._on_unread,
+            name=name,
         )
         self.discards = Discards(database, on_discarded=self._on_discarded)
         self.leases = LeaseKeeper(self.store, replica.lease_s)
@@ -61,6 +68,8 @@ class Pipeline:
         loops.add(LoopName.RENEW, self.leases.step)
         trunk = Trunk(
             process=process,
+            name=name,
+            destinations=destinations,
             database=database,
             clock=clock,
             loops=loops,
@@ -73,10 +82,11 @@ class Pipeline:
             wake_scouts=self._wake_scouts,
         )
         self.configured = Configured(trunk, self.discards, held_rows=held_rows)
-        self.endpoints = Endpoints(trunk, policy, endpoint_sender) if policy and endpoint_sender else None
+        budgets = process.endpoint_budgets
+        self.endpoints = Endpoints(trunk, policy, sender, budgets) if policy and sender and budgets else None
 
     @property
-    def dispatchers(self) -> Sequence[Dispatcher]:
+    def dispatchers(self) -> Sequence[Dispatcher | Inlet]:
         """The dispatcher of each branch."""
         return [branch.dispatcher for branch in (self.configured, self.endpoints) if branch is not None]
 

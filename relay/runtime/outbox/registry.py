@@ -1,24 +1,73 @@
-"""Compares a database's registry with the configuration, at the start and after each reload."""
+"""Compares a database's registry with the configuration, at the start and after each reload.
+
+Only `relay sync` changes the registry of a single database. One of several may have been missed, so a replica syncs it.
+"""
 
 import logging
-from collections.abc import Sequence
+import math
+from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 
 from relay.config import Settings
 from relay.database.connection.pool import Database
+from relay.errors import RelayError
 from relay.model.destination import Destination
+from relay.operator.catching_up import catch_up
 from relay.operator.endpoints.catalogue import unserved
 from relay.operator.registry import Destinations
+from relay.runtime.process import Process
 from relay.telemetry import event
+
+_RETRY_S = 15.0
+
+
+class RegistryKeeper:
+    """The loop "registry" of one of several databases. It calls `on_synced` after it has changed the registry."""
+
+    def __init__(self, process: Process, database: Database, *, on_synced: Callable[[], None]) -> None:
+        self._process = process
+        self._database = database
+        self._on_synced = on_synced
+        self._compared: Settings | None = None
+        self._refused_why: str | None = None
+
+    async def step(self) -> float:
+        """Syncs the database if it was missed, and logs what still differs; returns the seconds until the next step."""
+        settings, destinations = self._process.settings, list(self._process.destinations.values())
+        if settings is self._compared and self._refused_why is None:
+            return math.inf
+        await self._catch_up(settings.registry.generation, destinations)
+        if settings is not self._compared:
+            await report_differences(self._database, settings, destinations, self._process.skipped)
+        self._compared = settings
+        return math.inf if self._refused_why is None else _RETRY_S
+
+    async def _catch_up(self, generation: int, destinations: Sequence[Destination]) -> None:
+        policy, actor = self._process.endpoint_policy, self._process.locked_by
+        try:
+            found = await catch_up(self._database, destinations, policy, generation=generation, actor=actor)
+        except RelayError as error:
+            if str(error) != self._refused_why:
+                event(logging.ERROR, "database_not_synced", why=str(error))
+            self._refused_why = str(error)
+            return
+        self._refused_why = None
+        if found is None:
+            return
+        self._on_synced()
+        generations = {"generation": generation, "from_generation": found.from_generation}
+        if found.gaps:
+            advice = "these destinations lack jobs that were inserted until then; see `relay backfill --help`"
+            gap = {"destinations": found.gaps, "until": found.until.isoformat(), "advice": advice}
+            event(logging.WARNING, "database_synced", fault=None, **generations, **gap)
+        else:
+            event(logging.INFO, "database_synced", fault=None, **generations)
 
 
 async def report_differences(
     database: Database, settings: Settings, destinations: Sequence[Destination], skipped: AbstractSet[str]
 ) -> None:
-    """Logs where the registry differs from the configuration. Also logs if the configuration has no destination.
-
-    Only `relay sync` changes the registry.
-    """
+    """Logs where the registry differs from the configuration. Also logs if the configuration has no destination."""
     registered = {r.name: r for r in await Destinations(database).registered() if not r.retired}
     if sentence := await unserved(database, configured=settings.endpoints.is_present):
         event(logging.WARNING, "endpoints_differ", advice=sentence)

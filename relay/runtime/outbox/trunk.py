@@ -8,6 +8,7 @@ from relay.database.store.clock import Clock
 from relay.database.store.jobs import Store
 from relay.http.sender import Sender
 from relay.model.delivery import Job, Settlement
+from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.deliver import Deliverer
 from relay.pipeline.dispatch import Deliver
@@ -21,6 +22,9 @@ class Trunk:
     """A branch claims, dispatches and delivers. It leaves the leases and the settles to the trunk."""
 
     process: Process
+    #: The name of the database, if there are several.
+    name: str
+    destinations: ServedDestinations
     database: Database
     clock: Clock
     loops: Loops

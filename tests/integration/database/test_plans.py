@@ -220,6 +220,7 @@ CASES = {
     "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
+    "route_later": given("route_later", {}),
     "route_skipped": given("route_skipped", {"width": 64}),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
     "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),

@@ -15,7 +15,10 @@ from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
+from relay.pipeline.slots import SharedSlots
+from relay.rules.fair_slots import FairSlots
 from relay.rules.shares import Share
 from tests.integration.pipeline.stage import LEASE_S, job
 
@@ -56,8 +59,8 @@ class Harness:
             remaining_s=lambda _job: self.remaining_s,
             wake=self.woken.append,
             look_ahead=lambda each, _destination: self.looked_at.append(each),
-            payload_budget_bytes=1 << 30,
-            connection_budget=self.connection_budget,
+            slots=SharedSlots(FairSlots(self.connection_budget)),
+            payloads=PayloadBudget(1 << 30),
             rng=random.Random(1),
         )
 

@@ -17,9 +17,10 @@ async def test_an_outbox_with_endpoints_has_every_loop_that_a_part_can_wake(tmp_
     key.write_text("00" * 32)
     endpoints = {"topics": {"order.paid": {}}, "keys": [{"file": str(key)}]}
     file.write_text(json.dumps({"database": {"dsn": "postgresql://127.0.0.1:1/unused"}, "endpoints": endpoints}))
-    outbox = Outbox(Process(load(file, {}), (), Senders(Sender(), EndpointSender())))
+    process = Process(load(file, {}), (), Senders(Sender(), EndpointSender()))
+    outbox = Outbox(process, process.settings.database, process.tally)
     names = [each.name for each in outbox.loops]
-    assert set(names) == set(LoopName) - {LoopName.RELOAD}
+    assert set(names) == set(LoopName) - {LoopName.RELOAD, LoopName.DATABASES, LoopName.REGISTRY}
     assert [name for name in names if name.startswith("endpoint_")] == [
         "endpoint_claim",
         "endpoint_scout",

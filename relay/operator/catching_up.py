@@ -1,0 +1,56 @@
+"""Brings the registry of one of several databases up to a replica's configuration, where `relay sync` has missed it."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from relay.database.connection.pool import Database
+from relay.model.destination import Destination
+from relay.model.endpoint import EndpointPolicy
+from relay.operator.registry import Destinations
+
+
+@dataclass(frozen=True, slots=True)
+class CaughtUp:
+    """The destinations in `gaps` did not get all their jobs that were inserted `until` then.
+
+    A database that had no registry has no gap: its jobs were all unrouted, and are routed now.
+    """
+
+    from_generation: int | None
+    gaps: Sequence[str]
+    until: datetime
+
+
+async def catch_up(
+    database: Database,
+    destinations: Sequence[Destination],
+    endpoints: EndpointPolicy | None,
+    *,
+    generation: int,
+    actor: str,
+) -> CaughtUp | None:
+    """Syncs a database that has no registry, or one of a lower generation; otherwise returns None. Retires nothing.
+
+    At the same generation, an old replica and a new one would overwrite each other. Raises RelayError as `sync` does.
+    """
+    registry = Destinations(database, actor=actor)
+    known = {each.name: each for each in await registry.registered()}
+    [[catalogue]] = await database.transact(("endpoint_readiness", {}))
+    # A pause adds a row without topics.
+    is_new = catalogue.enabled is None and not any(
+        each.topics or each.retired or each.generation for each in known.values()
+    )
+    newest = max([catalogue.generation, *(each.generation for each in known.values())])
+    lacks = is_new and (endpoints is not None or any(each.topics or each.name not in known for each in destinations))
+    if not (lacks or (generation > newest and (destinations or endpoints))):
+        return None
+    if is_new:
+        await database.transact(("route_later", {}))
+    await registry.sync(destinations, generation=generation, retire=(), endpoints=endpoints)
+    if is_new:
+        await database.transact(("route_later", {}))
+    [[(now,)]] = await database.transact(("now", {}))
+    routed = {name: set(each.topics) for name, each in known.items() if not each.retired}
+    gaps = [each.name for each in destinations if set(each.topics) - routed.get(each.name, set())]
+    return CaughtUp(None, [], now) if is_new else CaughtUp(newest, gaps, now)

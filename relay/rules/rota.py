@@ -1,0 +1,59 @@
+"""How the databases that have a backlog for one destination take turns to claim.
+
+One of them claims at a time, for all the free capacity, and then goes to the end of the line. Equal parts for all at
+once would be as fair, but 32 databases would then need 32 times as many claims and settles.
+
+A turn lapses, so that a database which does not answer holds up the others only that long.
+"""
+
+import math
+
+
+class Rota:
+    """The line above, whose turns last at most `lapse_s`. `now_s` is any monotonic clock in seconds."""
+
+    def __init__(self, lapse_s: float) -> None:
+        self._lapse_s = lapse_s
+        self._line: dict[str, None] = {}
+        self._holder: str | None = None
+        #: When the current turn lapses.
+        self.lapses_s = -math.inf
+
+    def __len__(self) -> int:
+        """How many databases wait for a turn."""
+        return len(self._line)
+
+    def __contains__(self, database: str) -> bool:
+        """Whether a database waits for a turn, or got the last one and has not ended it."""
+        return database == self._holder or database in self._line
+
+    def has_turn(self, database: str) -> bool:
+        """Whether a database got the last turn and has not ended it."""
+        return database == self._holder
+
+    def next_turn(self, now_s: float) -> str | None:
+        """Gives the turn to the first in line and returns it; None if nobody waits, or a turn is still running."""
+        if not self._line or now_s < self.lapses_s:
+            return None
+        self._holder, self.lapses_s = next(iter(self._line)), now_s + self._lapse_s
+        del self._line[self._holder]
+        return self._holder
+
+    def join(self, database: str) -> None:
+        """Puts a database at the end of the line, which ends its turn. One that is in line keeps its place."""
+        self._end_turn(database)
+        self._line[database] = None
+
+    def put_back(self, database: str) -> None:
+        """Puts a database at the head of the line, since no capacity was free in its turn."""
+        self._end_turn(database)
+        self._line = {database: None} | self._line
+
+    def leave(self, database: str) -> None:
+        """Takes a database out of the line, and ends its turn."""
+        self._end_turn(database)
+        self._line.pop(database, None)
+
+    def _end_turn(self, database: str) -> None:
+        if database == self._holder:
+            self._holder, self.lapses_s = None, -math.inf

@@ -1,0 +1,214 @@
+"""Databases join and leave a running replica, and one that cannot be used harms no other."""
+
+import asyncio
+import signal
+import socket
+
+import httpx
+import pytest
+from aiohttp import web
+
+from relay.database.schema.migrate import migrate
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver
+from tests.system.runtime.several import Control, dbname, insert, named, origins, run
+
+
+@pytest.fixture
+async def control(several) -> Control:
+    control = Control(several("control")["control"])
+    await control.create()
+    return control
+
+
+def shop(receiver, **more):
+    return {"shop": {"url": receiver.url(), "topics": ["order.*"], **more}}
+
+
+async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_or_a_restart(
+    installation, receiver: Receiver, control, new_database
+):
+    both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
+    installation.configure(both, databases=control.section)
+    replica = await installation.start()
+    await control.add("acme", new_database)
+    refusal = await replica.event("database_unserved", database="acme", state="unusable")
+    assert "`relay migrate --database acme`" in refusal["why"]
+    # The replica must not sync the database before the jobs are there.
+    replica.signal(signal.SIGSTOP)
+    await migrate(new_database)
+    await insert(new_database, 3, entities=1)
+    replica.signal(signal.SIGCONT)
+    await replica.event("database_synced", database="acme", level="info")
+    await insert(new_database, 1, entities=1)
+    arrivals = await receiver.wait_for(8)
+    for path in ("/hook", "/search"):
+        assert [each.key for each in arrivals if each.path == path] == ["key-1", "key-2", "key-3", "key-4"]
+
+
+async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation, receiver: Receiver, control, several):
+    dsns, answer = several("stays", "leaves"), asyncio.Event()
+
+    async def held(_arrival):
+        await answer.wait()
+        return web.Response(status=204)
+
+    receiver.answer = held
+    for name, dsn in dsns.items():
+        await control.add(name, dsn)
+    installation.configure(shop(receiver), databases=control.section)
+    replica = await installation.start()
+    await replica.event("database_served", database="leaves")
+    await insert(dsns["leaves"])
+    await receiver.wait_arrived(1)
+    await control.remove("leaves")
+    while await run(dsns["leaves"], "SELECT FROM outbox.replica"):
+        pass
+    answer.set()
+    assert (await replica.event("database_left", database="leaves"))["unfinished"] is False
+    assert await run(dsns["leaves"], "SELECT status FROM outbox.job") == [("done",)]
+    await run(control.dsn, f'DROP DATABASE "{dbname(dsns["leaves"])}"')
+    await insert(dsns["stays"])
+    assert origins(await receiver.wait_for(2)) == ["leaves", "stays"]
+
+
+async def test_a_database_that_leaves_with_unfinished_jobs_is_reported_and_can_return(
+    installation, receiver: Receiver, control, several
+):
+    dsns = several("stays", "leaves")
+    for name, dsn in dsns.items():
+        await control.add(name, dsn)
+    installation.configure(shop(receiver), databases=control.section)
+    replica = await installation.start()
+    await replica.event("database_served", database="leaves")
+    later = "INSERT INTO outbox.job (topic, payload, run_at) VALUES ('order.paid', '{}', now() + interval '1 day')"
+    await run(dsns["leaves"], later)
+    await control.remove("leaves")
+    await replica.event("database_left", database="leaves", unfinished=True, level="warning")
+    await run(dsns["leaves"], "UPDATE outbox.job SET run_at = now()")
+    await control.add("leaves", dsns["leaves"])
+    assert origins(await receiver.wait_for(1)) == ["leaves"]
+
+
+async def test_a_second_signal_cuts_off_the_requests_of_every_database(installation, receiver: Receiver, several):
+    dsns, answer = several("stays", "leaves"), asyncio.Event()
+
+    async def held(_arrival):
+        await answer.wait()
+        return web.Response(status=204)
+
+    receiver.answer = held
+    installation.configure(shop(receiver), databases=named(dsns))
+    replica = await installation.start()
+    for name, dsn in dsns.items():
+        await replica.event("database_served", database=name)
+        await insert(dsn)
+    await receiver.wait_arrived(2)
+    stopping = asyncio.create_task(replica.stop())
+    await replica.event("stopping")
+    replica.signal(signal.SIGTERM)
+    assert await stopping == 0
+    for dsn in dsns.values():
+        assert await run(dsn, "SELECT status, attempts FROM outbox.job") == [("pending", 0)]
+    answer.set()
+
+
+@pytest.mark.parametrize(
+    ("change", "why"),
+    [("DELETE FROM tenants", "has become empty"), ("ALTER TABLE tenants RENAME TO gone", '"tenants" does not exist')],
+)
+async def test_a_list_that_is_empty_or_cannot_be_read_changes_nothing(
+    installation, receiver: Receiver, control, several, change, why
+):
+    [dsn] = several("acme").values()
+    await control.add("acme", dsn)
+    installation.configure(shop(receiver), databases=control.section)
+    replica = await installation.start()
+    await replica.event("database_served", database="acme")
+    await run(control.dsn, change)
+    assert why in (await replica.event("database_list_refused"))["why"]
+    await insert(dsn)
+    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert replica.logged("database_left") == []
+
+
+async def test_a_silent_database_and_an_unreachable_one_fail_neither_the_start_nor_a_probe(
+    installation, receiver: Receiver, several
+):
+    port = free_port()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        dsns = {
+            "silent": f"host=127.0.0.1 port={silent.getsockname()[1]}",
+            "away": f"host=127.0.0.1 port={free_port()}",
+            **several("works"),
+        }
+        installation.configure(shop(receiver), databases=named(dsns), web={"port": port})
+        replica = await installation.start()
+        await replica.event("database_unserved", database="away", state="unreachable")
+        await replica.event("database_served", database="works")
+        await insert(dsns["works"])
+        assert origins(await receiver.wait_for(1)) == ["works"]
+        async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", trust_env=False, timeout=30) as client:
+            assert [(await client.get(path)).text for path in ("/startupz", "/readyz", "/livez")] == ["ok\n"] * 3
+        assert await replica.stop() == 0
+
+
+async def test_the_same_database_under_two_names_is_served_under_the_first(
+    installation, receiver: Receiver, control, several
+):
+    [dsn] = several("acme").values()
+    await control.add("first", dsn)
+    await control.add("alias", dsn)
+    installation.configure(shop(receiver), databases=control.section)
+    replica = await installation.start()
+    refusal = await replica.event("database_unserved", database="alias", state="duplicate")
+    assert "the same database as first" in refusal["why"]
+    await replica.event("database_served", database="first")
+    await insert(dsn)
+    assert origins(await receiver.wait_for(1)) == ["first"]
+    await control.remove("first")
+    await replica.event("database_left", database="first")
+    await insert(dsn)
+    assert origins(await receiver.wait_for(2)) == ["first", "alias"]
+
+
+async def test_a_name_that_is_put_before_another_takes_its_database_over(installation, receiver: Receiver, several):
+    [dsn] = several("acme").values()
+    installation.configure(shop(receiver), databases=named({"old": dsn}))
+    replica = await installation.start()
+    await replica.event("database_served", database="old")
+    installation.configure(shop(receiver), databases=named({"new": dsn, "old": dsn}))
+    replica.signal(signal.SIGHUP)
+    await replica.event("database_unserved", database="old", state="duplicate")
+    await insert(dsn)
+    assert origins(await receiver.wait_for(1)) == ["new"]
+
+
+async def test_a_reload_adds_a_database_and_a_destination(installation, receiver: Receiver, several):
+    dsns = several("north", "south")
+    installation.configure(shop(receiver), databases=named({"north": dsns["north"]}))
+    replica = await installation.start()
+    await replica.event("database_served", database="north")
+    both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
+    installation.configure(both, databases=named(dsns), registry={"generation": 1})
+    replica.signal(signal.SIGHUP)
+    gap = await replica.event("database_synced", database="north", generation=1)
+    assert (gap["level"], gap["destinations"]) == ("warning", ["search"])
+    await replica.event("database_served", database="south")
+    for dsn in dsns.values():
+        await insert(dsn)
+    found = {(each.headers["Relay-Database"], each.path) for each in await receiver.wait_for(4)}
+    assert found == {(name, path) for name in dsns for path in ("/hook", "/search")}
+
+
+@pytest.mark.parametrize(("generation", "expected"), [(4, ["old"]), (5, ["old"]), (6, ["old", "shop"])])
+async def test_a_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
+    installation, receiver: Receiver, several, generation, expected
+):
+    dsns = several("acme")
+    await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics, generation) VALUES ('old', '{*}', 5)")
+    installation.configure(shop(receiver), databases=named(dsns), registry={"generation": generation})
+    replica = await installation.start()
+    await replica.event("database_served", database="acme")
+    found = await run(dsns["acme"], "SELECT name FROM outbox.destination WHERE retired_at IS NULL ORDER BY 1")
+    assert [name for (name,) in found] == expected

@@ -1,0 +1,184 @@
+"""A receiver does not notice how many databases a replica serves, and no database delays another."""
+
+import asyncio
+from collections import Counter
+from itertools import groupby
+
+import psycopg
+from aiohttp import web
+
+from tests.support.receiver import Receiver, status
+from tests.support.table import until
+from tests.system.runtime.several import dbname, insert, named, origins, run
+
+FINISHED = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done')"
+
+
+class Gate:
+    """An answer that waits until it is let through, and counts the requests in flight."""
+
+    def __init__(self):
+        self.passes = asyncio.Semaphore(0)
+        self.in_flight = self.most = 0
+
+    async def __call__(self, _arrival):
+        self.in_flight += 1
+        self.most = max(self.most, self.in_flight)
+        await self.passes.acquire()
+        self.in_flight -= 1
+        return web.Response(status=204)
+
+    def let(self, requests):
+        for _ in range(requests):
+            self.passes.release()
+
+
+async def serve(installation, receiver, dsns, **limits):
+    installation.configure({"shop": {"url": receiver.url(), "topics": ["*"], **limits}}, databases=named(dsns))
+    replica = await installation.start()
+    for name in dsns:
+        await replica.event("database_served", database=name)
+    return replica
+
+
+async def wait(dsn, query):
+    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+        await until(connection, query)
+
+
+async def test_jobs_with_the_same_ids_and_keys_arrive_once_and_in_order_from_each_database(
+    installation, receiver: Receiver, several
+):
+    dsns = several("north", "south", "west")
+    await serve(installation, receiver, dsns, max_in_flight=8)
+    await asyncio.gather(*(insert(dsn, 300, entities=20) for dsn in dsns.values()))
+    for dsn in dsns.values():
+        await wait(dsn, FINISHED)
+    for name, dsn in dsns.items():
+        own = [each for each in receiver.arrivals if each.headers["Relay-Database"] == name]
+        assert {each.body.decode() for each in own} == {f'"{dbname(dsn)}"'}
+        assert sorted(each.key for each in own) == sorted(f"key-{number}" for number in range(1, 301))
+        for entity in range(20):
+            ids = [each.sequence for each in own if each.headers["Relay-Entity-Key"] == f"order-{entity}"]
+            assert ids == sorted(ids)
+
+
+async def test_max_in_flight_counts_for_all_databases_and_the_slots_go_round(installation, receiver: Receiver, several):
+    dsns = several("north", "south", "west")
+    receiver.answer = gate = Gate()
+    await serve(installation, receiver, dsns, max_in_flight=4)
+    for dsn in dsns.values():
+        await insert(dsn, 400)
+    await receiver.wait_arrived(4)
+    gate.let(1_200)
+    arrivals = await receiver.wait_for(1_200)
+    assert gate.most == 4
+    first_half = Counter(origins(arrivals[:600]))
+    assert min(first_half[name] for name in dsns) >= 60, first_half
+
+
+async def test_backlogs_are_claimed_in_batches_and_not_job_by_job(installation, receiver: Receiver, several):
+    dsns = several("north", "south", "west", "east")
+    receiver.answer = gate = Gate()
+    await serve(installation, receiver, dsns, max_in_flight=32)
+    for dsn in dsns.values():
+        await insert(dsn, 500)
+    gate.let(2_000)
+    arrivals = await receiver.wait_for(2_000)
+    assert len(list(groupby(origins(arrivals)))) < 2_000 / 3
+    claims = [(await run(dsn, "SELECT sum(claims) FROM outbox.job"))[0][0] for dsn in dsns.values()]
+    assert sum(claims) < 2_000 * 1.5
+
+
+async def test_the_job_of_a_quiet_database_does_not_wait_for_the_backlog_of_another(
+    installation, receiver: Receiver, several
+):
+    dsns = several("busy", "quiet")
+    receiver.answer = gate = Gate()
+    await serve(installation, receiver, dsns, max_in_flight=4)
+    await insert(dsns["busy"], 3_000)
+    await receiver.wait_arrived(4)
+    await insert(dsns["quiet"])
+    gate.let(3_001)
+    arrivals = await receiver.wait_until(lambda arrivals: "quiet" in origins(arrivals[-50:]) or len(arrivals) > 3_000)
+    assert origins(arrivals).index("quiet") < 1_000
+
+
+async def test_the_rate_counts_for_all_databases(installation, receiver: Receiver, several):
+    dsns = several("north", "south", "west")
+    await serve(installation, receiver, dsns, rate_per_s=20, max_in_flight=2)
+    await asyncio.gather(*(insert(dsn, 14) for dsn in dsns.values()))
+    arrivals = await receiver.wait_for(42)
+    # A busy machine can only lower the rate. With a limit for each database it would be 60.
+    assert 40 / (arrivals[-1].started - arrivals[0].started) < 40
+
+
+async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays_in_its_own(
+    installation, receiver: Receiver, several
+):
+    dsns = several("north", "south")
+    receiver.answer = status(429, Retry_After="3600")
+    await serve(installation, receiver, dsns)
+    await insert(dsns["north"])
+    await wait(dsns["north"], "SELECT EXISTS (SELECT FROM outbox.attempt)")
+    await insert(dsns["south"])
+    for dsn in dsns.values():
+        await wait(dsn, "SELECT EXISTS (SELECT FROM outbox.replica WHERE state -> 'shop' ->> 'breaker' = 'held')")
+    assert origins(receiver.arrivals) == ["north"]
+    error = "SELECT state -> 'shop' ? 'error' FROM outbox.replica"
+    assert [await run(dsn, error) for dsn in dsns.values()] == [[(True,)], [(False,)]]
+
+
+async def test_after_an_outage_the_jobs_of_every_database_arrive(installation, receiver: Receiver, several):
+    dsns = several("north", "south", "west")
+    receiver.answer = status(503)
+    replica = await serve(installation, receiver, dsns, max_in_flight=4, retry={"max_attempts": 100})
+    await asyncio.gather(*(insert(dsn, 30, entities=10) for dsn in dsns.values()))
+    assert "database" not in await replica.event("breaker_opened")
+    receiver.answer = status(204)
+    for dsn in dsns.values():
+        await wait(dsn, FINISHED)
+    assert Counter(origins([each for each in receiver.arrivals if each.status == 204])) == dict.fromkeys(dsns, 30)
+
+
+async def test_a_locked_database_keeps_neither_its_turn_nor_slots(installation, receiver: Receiver, several):
+    dsns = several("locked", "free")
+    receiver.answer = gate = Gate()
+    await serve(installation, receiver, dsns, max_in_flight=4)
+    for dsn in dsns.values():
+        await insert(dsn, 300)
+    await receiver.wait_arrived(4)
+    async with await psycopg.AsyncConnection.connect(dsns["locked"]) as locker:
+        await locker.execute("LOCK TABLE outbox.job")
+        gate.let(600)
+        await wait(dsns["free"], FINISHED)
+        assert origins(receiver.arrivals).count("locked") < 300
+    await wait(dsns["locked"], FINISHED)
+    assert Counter(origins(receiver.arrivals)) == {"locked": 300, "free": 300}
+
+
+async def test_payloads_of_all_databases_arrive_through_a_budget_for_one(installation, receiver: Receiver, several):
+    dsns = several("north", "south", "west")
+    installation.environment["RELAY_REPLICA_PAYLOAD_BUDGET_BYTES"] = str(1 << 20)
+    await serve(installation, receiver, dsns)
+    large = """INSERT INTO outbox.job (topic, payload)
+               SELECT 'file', to_jsonb(repeat('x', 600000)) FROM generate_series(1, 8)"""
+    await asyncio.gather(*(run(dsn, large) for dsn in dsns.values()))
+    assert Counter(origins(await receiver.wait_for(24))) == dict.fromkeys(dsns, 8)
+
+
+async def test_a_stop_releases_the_waiting_jobs_of_every_database(installation, receiver: Receiver, several):
+    dsns = several("north", "south")
+    receiver.answer = gate = Gate()
+    replica = await serve(installation, receiver, dsns, max_in_flight=4)
+    await asyncio.gather(*(insert(dsn, 500) for dsn in dsns.values()))
+    gate.let(200)
+    await receiver.wait_for(200)
+    stopping = asyncio.create_task(replica.stop())
+    await replica.event("stopping")
+    gate.let(1_000)
+    assert await stopping == 0
+    for name, dsn in dsns.items():
+        found = dict(await run(dsn, "SELECT status, count(*) FROM outbox.job GROUP BY 1"))
+        assert (found.get("done", 0), found.get("running")) == (origins(receiver.arrivals).count(name), None)
+        assert await run(dsn, "SELECT name FROM outbox.replica") == []
