@@ -64,8 +64,10 @@ class Directory:
         elif self._rows and not (found.rows or found.faults):
             self.list_fault = _EMPTY
         else:
-            kept = {name: self._rows[name] for name in found.faults if name in self._rows}
-            self._rows = {row.name: row for row in found.rows} | kept
+            before = [{"name": name, **self._rows[name].address} for name in found.faults if name in self._rows]
+            # A host that the configuration has ceased to allow is not kept.
+            kept = checked(before, hosts=self._settings().databases.listed.hosts, named=()).rows
+            self._rows = {row.name: row for row in (*found.rows, *kept)}
             self.list_fault, self.row_faults = None, found.faults
 
     async def _read(self) -> Checked | str:

@@ -15,7 +15,8 @@ from relay.pipeline.claim.glance import Glance
 from relay.pipeline.claim.policy import ClaimPolicy
 from relay.pipeline.claim.scout import Scout
 from relay.pipeline.dispatch import Dispatcher
-from relay.pipeline.junction import Inlet, Stages
+from relay.pipeline.inlet import Inlet
+from relay.pipeline.junction import Stages
 from relay.pipeline.supersede import Superseder
 from relay.runtime.outbox.trunk import Trunk
 

@@ -18,7 +18,7 @@ from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.dispatch import Dispatcher
-from relay.pipeline.junction import Inlet
+from relay.pipeline.inlet import Inlet
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.settle import Settler
 from relay.runtime.loops import Loops

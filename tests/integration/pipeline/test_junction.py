@@ -1,0 +1,134 @@
+"""How the claims of several databases share one dispatcher."""
+
+import asyncio
+import contextlib
+import random
+from dataclasses import replace
+
+from relay.model.delivery import AttemptResult, Settlement
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from relay.pipeline.inlet import Inlet
+from relay.pipeline.junction import Junction, Stages
+from relay.pipeline.payloads import PayloadBudget
+from relay.pipeline.queue import DestinationQueue
+from relay.pipeline.slots import SharedSlots
+from relay.rules.fair_slots import FairSlots
+from tests.integration.pipeline.stage import LEASE_S, job
+
+SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
+
+
+class Harness:
+    """A junction whose attempts end when the test says so."""
+
+    def __init__(self, group, payload_bytes):
+        self.running, self.settled, self.woken = {}, [], asyncio.Queue()
+        self.slots = SharedSlots(FairSlots(1_000), shared=True)
+        payloads, served = PayloadBudget(payload_bytes, shared=True), ServedDestinations([SHOP])
+        self.junction = Junction(served, group=group, slots=self.slots, payloads=payloads, rng=random.Random(1))
+        self.a, self.b, self.c = (Inlet(self.junction, name, self.stages(name)) for name in "abc")
+
+    def stages(self, name):
+        return Stages(
+            deliver=self.deliver,
+            settle=lambda settlement: self.settled.append((name, settlement.job.id, settlement.status)),
+            remaining_s=lambda _job: LEASE_S,
+            wake=lambda _destination: self.woken.put_nowait(name),
+            look_ahead=lambda *_: None,
+        )
+
+    async def deliver(self, each, _destination):
+        self.running[each.database, each.id] = ending = asyncio.Event()
+        try:
+            await ending.wait()
+        finally:
+            del self.running[each.database, each.id]
+        return AttemptResult(Settlement(each, "done"), "success")
+
+
+@contextlib.asynccontextmanager
+async def harness(payload_bytes=1 << 30):
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        made = Harness(group, payload_bytes)
+        yield made
+        made.junction.dispatcher.stop()
+        await made.junction.dispatcher.drain(0)
+
+
+async def until(condition):
+    while not condition():
+        await asyncio.sleep(0)
+
+
+def jobs(database, *ids, **fields):
+    return [replace(job(each), database=database, **fields) for each in ids]
+
+
+async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to_its_own():
+    async with harness() as it:
+        it.a.accept(jobs("a", 1))
+        it.b.accept(jobs("b", 1))
+        await until(lambda: len(it.running) == 2)
+        it.running["b", 1].set()
+        await until(lambda: it.settled)
+        assert it.settled == [("b", 1, "done")]
+
+
+async def test_a_claim_that_does_not_return_keeps_no_capacity_from_another():
+    async with harness() as it:
+        assert [inlet.capacity("shop").jobs for inlet in (it.a, it.b)] == [2, 2]
+
+
+async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
+    async with harness() as it:
+        it.a.capacity("shop")
+        assert it.slots.rule.held == 2
+        await until(lambda: it.slots.rule.held == 0)
+
+
+async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():
+    async with harness() as it:
+        inlets = {"a": it.a, "b": it.b, "c": it.c}
+        for inlet in inlets.values():
+            inlet.capacity("shop")
+        for name, inlet in inlets.items():
+            inlet.accept(jobs(name, 1, 2))
+        assert it.settled == [("c", 1, "pending"), ("c", 2, "pending")]
+
+
+async def test_jobs_beyond_the_payload_budget_are_released():
+    async with harness(payload_bytes=1_000) as it:
+        it.a.accept(jobs("a", 1, body=b"x" * 1_001))
+        it.b.accept(jobs("b", 1))
+        assert it.settled == [("b", 1, "pending")]
+
+
+async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
+    async with harness() as it:
+        it.c.accept(jobs("c", 1, 2))
+        assert [inlet.capacity("shop").jobs for inlet in (it.a, it.b)] == [0, 0]
+        await until(lambda: it.running)
+        it.running["c", 1].set()
+        assert [await it.woken.get(), await it.woken.get()] == ["a", "b"]
+
+
+async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
+    async with harness() as it:
+        it.a.accept(jobs("a", 1))
+        it.b.accept(jobs("b", 1, 2))
+        it.a.accept(jobs("a", 2))
+        it.a.stop()
+        assert await it.a.drain(0) == 1
+        it.a.close()
+        await until(lambda: set(it.running) == {("b", 1), ("b", 2)})
+        assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
+
+
+def test_jobs_that_go_ahead_get_every_second_place():
+    queue = DestinationQueue(SHOP)
+    for each in jobs("busy", 1, 2, 3, 4):
+        queue.put(each)
+    for each in jobs("quiet", 1, 2):
+        queue.put_ahead(each)
+    assert [queue.pop().database for _ in range(6)] == ["quiet", "busy", "quiet", "busy", "busy", "busy"]

@@ -1,0 +1,111 @@
+"""The section `databases`, and the connection string of each database."""
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.config import databases
+from relay.errors import ConfigError
+from relay.rules.database_list import Listed
+
+SEVERAL = {"RELAY_DATABASE_DSN": "", "COMMON": "common-password", "OWN": "own-password"}
+NORTH = "databases: {named: {north: {dsn: host=north}}}\n"
+
+
+def named(settings):
+    found = databases.named(settings.database, settings.databases)
+    return {name: conninfo_to_dict(each.current_dsn()) for name, each in found.items()}
+
+
+def listed(settings, **address):
+    [found] = databases.listed(settings.database, settings.databases.listed, [Listed("acme", address)]).values()
+    return conninfo_to_dict(found.current_dsn())
+
+
+def test_a_database_has_its_own_password_or_that_of_its_connection_string_or_the_common_one(loaded):
+    text = """
+        database: {password: {env: COMMON}}
+        databases:
+          named:
+            own: {dsn: host=a, password: {env: OWN}}
+            inside: {dsn: {env: INSIDE}}
+            common: {dsn: host=c}
+    """
+    found = named(loaded(text, **SEVERAL, INSIDE="host=b password=inside"))
+    assert {name: each["password"] for name, each in found.items()} == {
+        "own": "own-password",
+        "inside": "inside",
+        "common": "common-password",
+    }
+
+
+def test_every_database_has_the_common_settings(loaded):
+    settings = loaded("database: {pool_size: 7}\n" + NORTH, **SEVERAL)
+    assert databases.named(settings.database, settings.databases)["north"].pool_size == 7
+
+
+def test_a_row_replaces_only_the_address_of_the_base(loaded):
+    text = """
+        databases:
+          listed:
+            dsn: host=control
+            password: {env: COMMON}
+            query: SELECT 1
+            base_dsn: host=base hostaddr=127.0.0.1 port=6432 user=relay sslmode=verify-full
+            base_password: {env: OWN}
+    """
+    assert listed(loaded(text, **SEVERAL), host="db-1", dbname="it's") == {
+        "host": "db-1",
+        "hostaddr": "",
+        "port": "6432",
+        "dbname": "it's",
+        "user": "relay",
+        "sslmode": "verify-full",
+        "password": "own-password",
+    }
+
+
+def test_another_base_does_not_get_the_password_of_the_list(loaded):
+    text = "databases: {listed: {dsn: host=control, password: {env: OWN}, query: SELECT 1, base_dsn: host=base}}"
+    assert "password" not in listed(loaded(text, **SEVERAL), dbname="acme")
+
+
+def test_without_a_choice_no_database_is_opened(loaded):
+    with pytest.raises(ConfigError, match="choose one with --database"):
+        loaded(NORTH, **SEVERAL).database.current_dsn()
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("database: {dsn: host=one}\n" + NORTH, "database.dsn: is for a single database, but databases is set too"),
+        ("databases: {named: {}}", "database.dsn: not set"),
+        ("databases: {named: {North: {dsn: host=a}}}", "databases.named.North: 'North': expected 1 to 63 of a-z"),
+        ("databases: {named: {north: {}}}", "databases.named.north.dsn: not set"),
+        ("databases: {named: {north: {dsn: {env: MISSING}}}}", "databases.named.north.dsn: "),
+        ("databases: {listed: {dsn: host=a}}", "databases.listed.query: not set"),
+        ("databases: {listed: {dsn: host=a, query: SELECT 1, hosts: ['*']}}", "expected a host name, *.domain"),
+        (NORTH + "defaults: {max_in_flight_total: 5}", "defaults.max_in_flight_total: is counted in one database"),
+        (
+            NORTH + "destinations: {shop: {url: 'https://shop.example', signed: false, rate_per_s_total: 5}}",
+            "destinations.shop.rate_per_s_total: is counted in one database",
+        ),
+    ],
+)
+def test_a_mistake_is_named(refused, text, error):
+    [line] = refused(text, **SEVERAL)
+    assert error in line
+
+
+@pytest.mark.parametrize("dsn", ["host=a password=hunter2", "postgresql://relay:hunter2@a/app"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "databases: {named: {north: {dsn: '%s'}}}",
+        "databases: {named: {north: '%s'}}",
+        "databases: {named: {north: {dns: '%s'}}}",
+        "databases: {listed: {dsn: host=a, query: SELECT 1, base_dsn: '%s'}}",
+        "databases: {listed: {dsn: host=a, query: SELECT 1, hosts: '%s'}}",
+    ],
+)
+def test_a_password_in_the_file_is_refused_and_not_shown(refused, text, dsn):
+    assert "hunter2" not in "".join(refused(text % dsn, **SEVERAL))
