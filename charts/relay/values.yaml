@@ -24,10 +24,13 @@ commonLabels: {}
 commonAnnotations: {}
 
 database:
-  # -- Secret with the connection string of the replicas. Empty: set `config.database.dsn`.
+  # -- Secret with the connection string of the replicas. Empty: set `config.database.dsn`, or `databases`.
   existingSecret: ""
   # -- Key in that Secret.
   key: dsn
+
+# -- Several databases in place of `database`: `named` and `listed`, with the keys of `databases` in docs/reference/configuration.md. Write a connection string as `{secretKeyRef: {name, key}}`.
+databases: {}
 
 # -- Webhooks by name, with the keys of `destinations.NAME` in docs/reference/configuration.md. Write a secret as `{secretKeyRef: {name, key}}`.
 destinations: {}
@@ -48,6 +51,8 @@ migrate:
   existingSecret: ""
   # -- Key in that Secret.
   key: dsn
+  # -- The same for `databases`: the owner's `dsn` and `password` in `named.NAME`, and its `base_dsn` and `base_password` in `listed`. For a database without them: the replicas' connection string.
+  databases: {}
 
 sync:
   # -- Whether `relay sync` runs after `relay migrate`, so that inserts are routed to `destinations`. Skipped if `destinations`, `config.endpoints` and `sync.retire` are empty.
@@ -58,8 +63,12 @@ sync:
 test:
   # -- Destination to which `helm test` sends a job of the topic `relay.ping`, through the outbox. It connects as the schema's owner. Empty: it runs only `relay check`.
   destination: ""
+  # -- Which of `databases` gets that job. Empty: the first.
+  database: ""
 
 setup:
+  # -- Whether a rollout continues although `relay migrate` or `relay sync` cannot reach some of `databases` (`--skip-unreachable`).
+  skipUnreachable: false
   # -- How often a failed `relay migrate` or `relay sync` is retried.
   backoffLimit: 3
   # -- Seconds after which Kubernetes ends the Job of `relay migrate`. That of `relay sync` gets at most 240. Helm deletes either when its own `--timeout` is over.
@@ -269,7 +278,7 @@ autoscaling:
   # -- How fast it scales, as in `autoscaling/v2`.
   behavior: {}
   keda:
-    # -- Whether KEDA, 2.9 or later, scales by how long jobs wait, as well as by CPU (docs/deploy/chart-examples.md).
+    # -- Whether KEDA, 2.9 or later, scales by how long jobs wait, as well as by CPU (docs/deploy/chart-examples.md). Not with `databases`.
     enabled: false
     # -- Another pod for each so many seconds that the oldest due job waits.
     waitPerPodSeconds: 10
@@ -285,9 +294,9 @@ networkPolicy:
   enabled: false
   # -- Who may connect to `web.port`, as in a policy's `from`. Empty: every pod in the cluster.
   from: []
-  # -- Ports of the database and of a connection pooler.
+  # -- Ports of the databases and of a connection pooler.
   databasePorts: [5432]
-  # -- Address of the database, as in a policy's `to`. Empty: any address.
+  # -- Addresses of the databases, as in a policy's `to`, including that of `databases.listed.dsn`. Empty: any address.
   databaseTo: []
   # -- Ports of receivers, and of an OpenTelemetry collector.
   receiverPorts: [443]

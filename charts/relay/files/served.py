@@ -4,8 +4,11 @@ A finding does not fail the hook. Replicas may only be slow to start, and Helm l
 failed in `pending-rollback`, where it refuses every upgrade.
 """
 
+import asyncio
 import sys
+import threading
 import time
+from collections import defaultdict
 
 import psycopg
 
@@ -20,35 +23,82 @@ SELECT d.name,
  WHERE d.retired_at IS NULL
  ORDER BY d.name
 """
+AT_ONCE = 8
+# How long after the wait the databases may take to answer.
+MARGIN_S = 30
+NAMED = 10
+
+
+def look(section):
+    """Returns for each registered destination whether a replica has it, or the name of the error."""
+    try:
+        # The image of the first release has no `current_dsn`.
+        dsn = getattr(section, "current_dsn", section.dsn.text)()
+        with psycopg.connect(dsn, autocommit=True, prepare_threshold=None, connect_timeout=10) as database:
+            while True:
+                served = dict(database.execute(SERVED).fetchall())
+                if all(served.get(name, True) for name in settings.destinations) or time.monotonic() >= deadline:
+                    return served
+                time.sleep(0.5)
+    except psycopg.Error as error:
+        return type(error).__name__
+
+
+def work():
+    """Takes the next database until none is left."""
+    for name, section in unseen:
+        found[name] = look(section)
+
+
+def warnings(served):
+    """Yields each finding in one database, with `{}` where the names of the databases belong."""
+    relay = f"{KUBECTL} exec deploy/{deployment} -- relay"
+    if isinstance(served, str):
+        yield f"the destinations could not be checked{{}} ({served}). Run: {relay} check"
+        return
+    for name, has_replica in served.items():
+        # A replica that has such a destination may be an old one that is about to stop, so it does not count.
+        if name not in settings.destinations:
+            yield (
+                f"{name} is registered{{}}, but this revision does not have it. Unless another release serves it, its "
+                "jobs wait. Add it to `destinations`, or stop routing to it when the rollout has ended: "
+                f"{relay} sync --retire {name}"
+            )
+        elif not has_replica:
+            yield (
+                f"{name} is registered{{}}, but no running replica has it yet, so its jobs wait. "
+                f"To see why: {KUBECTL} describe deploy/{deployment}; {KUBECTL} get pods"
+            )
+
+
+def place(names):
+    """Returns the words that name these databases; none for a single database, whose name is empty."""
+    more = f" and {len(names) - NAMED} more" if len(names) > NAMED else ""
+    return f" in {', '.join(names[:NAMED])}{more}" if any(names) else ""
+
 
 settings = load()
 deadline = time.monotonic() + int(wait_s)
-try:
-    # The image of the first release has no `current_dsn`.
-    dsn = getattr(settings.database, "current_dsn", settings.database.dsn.text)()
-    with psycopg.connect(dsn, autocommit=True, prepare_threshold=None, connect_timeout=10) as database:
-        while True:
-            served = dict(database.execute(SERVED).fetchall())
-            awaited = [name for name in served if name in settings.destinations and not served[name]]
-            if not awaited or time.monotonic() >= deadline:
-                break
-            time.sleep(0.5)
-except psycopg.Error as error:
-    command = f"{KUBECTL} exec deploy/{deployment} -- relay check"
-    sys.stdout.write(f"WARNING: the destinations could not be checked ({type(error).__name__}). Run: {command}\n")
-    sys.exit()
+members, faults = {"": settings.database}, []
+# The image of a release before 1.1.0 has neither this section nor that module.
+if hasattr(settings, "databases") and settings.databases.is_present:
+    from relay.operator.databases import Directory
 
-lines = [
-    f"WARNING: {name} is registered, but no running replica has it yet, so its jobs wait. "
-    f"To see why: {KUBECTL} describe deploy/{deployment}; {KUBECTL} get pods"
-    for name in awaited
-]
-# A replica that has one of these may be an old one that is about to stop, so it does not count.
-lines += [
-    f"WARNING: {name} is registered, but this revision does not have it. Unless another release serves it, its jobs "
-    f"wait. Add it to `destinations`, or stop routing to it when the rollout has ended: "
-    f"{KUBECTL} exec deploy/{deployment} -- relay sync --retire {name}"
-    for name in served
-    if name not in settings.destinations
-]
-sys.stdout.write("\n".join(lines or ["every registered destination is served"]) + "\n")
+    directory = Directory(lambda: settings)
+    asyncio.run(directory.refresh())
+    members, faults = directory.members, directory.faults
+
+found, unseen = dict.fromkeys(members, "no answer in time"), iter(members.items())
+# The process ends without a thread that a silent database holds.
+threads = [threading.Thread(target=work, daemon=True) for _ in range(AT_ONCE)]
+for thread in threads:
+    thread.start()
+for thread in threads:
+    thread.join(deadline + MARGIN_S - time.monotonic())
+
+findings = defaultdict(list)
+for name, served in found.items():
+    for warning in warnings(served):
+        findings[warning].append(name)
+lines = [*faults[:NAMED], *(warning.format(place(names)) for warning, names in findings.items())]
+sys.stdout.write("\n".join([f"WARNING: {each}" for each in lines] or ["every registered destination is served"]) + "\n")

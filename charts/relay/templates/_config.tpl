@@ -73,12 +73,15 @@
 {{- define "relay.stated" -}}
 {{- $stated := deepCopy (default dict .Values.config) -}}
 {{- $database := default dict $stated.database -}}
-{{- if and .Values.database.existingSecret $database.dsn -}}
+{{- include "relay.oneOrSeveral" . -}}
+{{- if include "relay.several" . -}}
+  {{- $_ := set $stated "databases" .Values.databases -}}
+{{- else if and .Values.database.existingSecret $database.dsn -}}
   {{- fail "database.existingSecret and config.database.dsn are both set; keep one of them" -}}
 {{- else if .Values.database.existingSecret -}}
   {{- $_ := set $database "dsn" (dict "secretKeyRef" (dict "name" .Values.database.existingSecret "key" .Values.database.key)) -}}
 {{- else if not $database.dsn -}}
-  {{- fail "no database: set database.existingSecret to the name of a Secret with the connection string, or set config.database.dsn" -}}
+  {{- fail "no database: set database.existingSecret to the name of a Secret with the connection string, or set config.database.dsn or databases" -}}
 {{- end -}}
 {{- $replica := default dict $stated.replica -}}
 {{- $_ := set $replica "termination_grace_s" (include "relay.graceSeconds" . | int) -}}
@@ -120,9 +123,11 @@
 {{ (include "relay.resolved" (dict "key" "" "value" (include "relay.stated" . | fromJson)) | fromJson).it | toYaml }}
 {{- end }}
 
-{{- /* The sources of the volume with every key of a Secret or ConfigMap that the configuration refers to. */ -}}
+{{- /* The sources of the volume with every key of a Secret or ConfigMap that the configuration refers to: dict "root" $ "owner" BOOL. */ -}}
 {{- define "relay.sources" -}}
-{{- $named := list (include "relay.stated" . | fromJson) .Values.extraFiles -}}
+{{- $root := .root -}}
+{{- if .owner }}{{ $root = dict "Values" (include "relay.ownerValues" .root | fromJson) }}{{ end -}}
+{{- $named := list (include "relay.stated" $root | fromJson) $root.Values.extraFiles -}}
 {{- $sources := list -}}
 {{- range include "relay.references" $named | trim | splitList "\n" | compact | uniq | sortAlpha -}}
   {{- $words := splitList " " . -}}

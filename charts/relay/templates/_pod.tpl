@@ -10,7 +10,7 @@ command: [{{ . }}]
 args: {{- toYaml .args | nindent 2 }}
 env:
   - name: RELAY_CONFIG
-    value: /etc/relay/relay.yaml
+    value: /etc/relay/{{ if and .owner $values.migrate.databases }}owner{{ else }}relay{{ end }}.yaml
   - name: RELAY_WEB_HOST
     value: {{ $values.web.host | quote }}
   - name: RELAY_WEB_PORT
@@ -34,7 +34,7 @@ volumeMounts:
   - name: config
     mountPath: /etc/relay
     readOnly: true
-  {{- if include "relay.sources" .root }}
+  {{- if include "relay.sources" . }}
   - name: files
     mountPath: {{ include "relay.mount" . }}
     readOnly: true
@@ -44,7 +44,7 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{- /* The part of the spec that all pods share: dict "root" $ "config" NAME "serviceAccount" NAME. */ -}}
+{{- /* The part of the spec that all pods share: dict "root" $ "config" NAME "serviceAccount" NAME; "owner" as for its container. */ -}}
 {{- define "relay.pod" -}}
 {{- $values := .root.Values -}}
 serviceAccountName: {{ .serviceAccount }}
@@ -71,7 +71,7 @@ volumes:
   - name: config
     configMap:
       name: {{ .config }}
-  {{- with include "relay.sources" .root }}
+  {{- with include "relay.sources" . }}
   - name: files
     projected:
       # The group is the pod's fsGroup. libpq refuses a key that others may read.

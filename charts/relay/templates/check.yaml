@@ -5,6 +5,7 @@ the deletion policy, so a pod stays until the next test.
 {{- $tests := list (dict "root" $ "name" "check" "args" (list "check")) }}
 {{- with (.Values.test).destination }}
 {{- $arguments := list "-c" ($.Files.Get "files/deliver.py") . }}
+{{- with $.Values.test.database }}{{ $arguments = append $arguments . }}{{ end }}
 {{- $tests = append $tests (dict "root" $ "name" "deliver" "owner" true "command" "python" "args" $arguments) }}
 {{- end }}
 {{- range $weight, $test := $tests }}
@@ -17,7 +18,7 @@ metadata:
   {{- include "relay.metadata" (dict "root" $ "suffix" (printf "-%s" $test.name) "labels" $labels "annotations" $annotations) | nindent 2 }}
 spec:
   restartPolicy: Never
-  {{- $pod := dict "root" $ "config" (include "relay.fullname" $) "serviceAccount" (include "relay.serviceAccount" $) }}
+  {{- $pod := dict "root" $ "config" (include "relay.fullname" $) "serviceAccount" (include "relay.serviceAccount" $) "owner" $test.owner }}
   {{- include "relay.pod" $pod | nindent 2 }}
   {{- with $.Values.initContainers }}
   initContainers: {{- toYaml . | nindent 4 }}

@@ -6,8 +6,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-setup" "annotations" $before) | nindent 2 }}
-data:
-  relay.yaml: | {{- include "relay.yaml" . | nindent 4 }}
+data: {{- include "relay.configFiles" . | nindent 2 }}
 {{- $account := include "relay.serviceAccount" . }}
 {{- if .Values.serviceAccount.create }}
 {{- $account = printf "%s-setup" (include "relay.fullname" .) }}
@@ -21,16 +20,17 @@ automountServiceAccountToken: false
 {{- $pod := dict "root" $ "config" (printf "%s-setup" (include "relay.fullname" .)) "serviceAccount" $account }}
 {{- $own := default dict .Values.setup.annotations }}
 {{- $policy := pick $own "helm.sh/hook-delete-policy" }}
+{{- $flags := ternary (list "--skip-unreachable") list (not (empty .Values.setup.skipUnreachable)) }}
 {{- if .Values.migrate.enabled }}
 ---
 {{- $annotations := merge (dict) $policy (include "relay.hook" (dict "when" "pre" "weight" 0) | fromYaml) $own }}
-{{- $container := include "relay.container" (dict "root" $ "name" "migrate" "owner" true "args" (list "migrate")) }}
+{{- $container := include "relay.container" (dict "root" $ "name" "migrate" "owner" true "args" (prepend $flags "migrate")) }}
 {{- $deadline := .Values.setup.activeDeadlineSeconds }}
-{{ include "relay.job" (dict "root" $ "suffix" "-setup" "annotations" $annotations "deadline" $deadline "pod" $pod "container" $container) }}
+{{ include "relay.job" (dict "root" $ "suffix" "-setup" "annotations" $annotations "deadline" $deadline "pod" (merge (dict "owner" true) $pod) "container" $container) }}
 {{- end }}
 {{- if $syncs }}
 ---
-{{- $arguments := list "sync" }}
+{{- $arguments := prepend $flags "sync" }}
 {{- range .Values.sync.retire }}
 {{- $arguments = concat $arguments (list "--retire" .) }}
 {{- end }}

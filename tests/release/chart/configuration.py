@@ -25,10 +25,10 @@ def settings_of(rendered: list[Manifest], owner: str, root: Path, content: Mappi
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.write_text(content.get(reference["name"], "text") + "\n")
     name = next(volume["configMap"]["name"] for volume in spec["volumes"] if volume["name"] == "config")
-    [text] = one(rendered, "ConfigMap", name)["data"].values()
-    (root / "relay.yaml").write_text(text.replace(MOUNT, f"{root}{MOUNT}"))
     variables = {
         each["name"]: each.get("value") or content.get(each["valueFrom"]["secretKeyRef"]["name"], "text")
         for each in spec["containers"][0]["env"]
     }
+    text = one(rendered, "ConfigMap", name)["data"][Path(variables["RELAY_CONFIG"]).name]
+    (root / "relay.yaml").write_text(text.replace(MOUNT, f"{root}{MOUNT}"))
     return load(environ=variables | {"RELAY_CONFIG": str(root / "relay.yaml")})

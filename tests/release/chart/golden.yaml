@@ -243,25 +243,42 @@ spec:
         - -c
         - "\"\"\"Names each registered destination that the release does not serve: a hook after install, upgrade and rollback.\n\
           \nA finding does not fail the hook. Replicas may only be slow to start, and Helm leaves a release whose rollback\
-          \ hook has\nfailed in `pending-rollback`, where it refuses every upgrade.\n\"\"\"\n\nimport sys\nimport time\n\n\
-          import psycopg\n\nfrom relay.config import load\n\n[namespace, deployment, wait_s] = sys.argv[1:]\nKUBECTL = f\"\
-          kubectl --namespace {namespace}\"\nSERVED = \"\"\"\nSELECT d.name,\n       EXISTS (SELECT FROM outbox.replica r\
-          \ WHERE r.seen_at > now() - interval '15 s' AND d.name = ANY (r.destinations))\n  FROM outbox.destination d\n WHERE\
-          \ d.retired_at IS NULL\n ORDER BY d.name\n\"\"\"\n\nsettings = load()\ndeadline = time.monotonic() + int(wait_s)\n\
-          try:\n    # The image of the first release has no `current_dsn`.\n    dsn = getattr(settings.database, \"current_dsn\"\
-          , settings.database.dsn.text)()\n    with psycopg.connect(dsn, autocommit=True, prepare_threshold=None, connect_timeout=10)\
-          \ as database:\n        while True:\n            served = dict(database.execute(SERVED).fetchall())\n          \
-          \  awaited = [name for name in served if name in settings.destinations and not served[name]]\n            if not\
-          \ awaited or time.monotonic() >= deadline:\n                break\n            time.sleep(0.5)\nexcept psycopg.Error\
-          \ as error:\n    command = f\"{KUBECTL} exec deploy/{deployment} -- relay check\"\n    sys.stdout.write(f\"WARNING:\
-          \ the destinations could not be checked ({type(error).__name__}). Run: {command}\\n\")\n    sys.exit()\n\nlines\
-          \ = [\n    f\"WARNING: {name} is registered, but no running replica has it yet, so its jobs wait. \"\n    f\"To\
-          \ see why: {KUBECTL} describe deploy/{deployment}; {KUBECTL} get pods\"\n    for name in awaited\n]\n# A replica\
-          \ that has one of these may be an old one that is about to stop, so it does not count.\nlines += [\n    f\"WARNING:\
-          \ {name} is registered, but this revision does not have it. Unless another release serves it, its jobs \"\n    f\"\
-          wait. Add it to `destinations`, or stop routing to it when the rollout has ended: \"\n    f\"{KUBECTL} exec deploy/{deployment}\
-          \ -- relay sync --retire {name}\"\n    for name in served\n    if name not in settings.destinations\n]\nsys.stdout.write(\"\
-          \\n\".join(lines or [\"every registered destination is served\"]) + \"\\n\")\n"
+          \ hook has\nfailed in `pending-rollback`, where it refuses every upgrade.\n\"\"\"\n\nimport asyncio\nimport sys\n\
+          import threading\nimport time\nfrom collections import defaultdict\n\nimport psycopg\n\nfrom relay.config import\
+          \ load\n\n[namespace, deployment, wait_s] = sys.argv[1:]\nKUBECTL = f\"kubectl --namespace {namespace}\"\nSERVED\
+          \ = \"\"\"\nSELECT d.name,\n       EXISTS (SELECT FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s'\
+          \ AND d.name = ANY (r.destinations))\n  FROM outbox.destination d\n WHERE d.retired_at IS NULL\n ORDER BY d.name\n\
+          \"\"\"\nAT_ONCE = 8\n# How long after the wait the databases may take to answer.\nMARGIN_S = 30\nNAMED = 10\n\n\n\
+          def look(section):\n    \"\"\"Returns for each registered destination whether a replica has it, or the name of the\
+          \ error.\"\"\"\n    try:\n        # The image of the first release has no `current_dsn`.\n        dsn = getattr(section,\
+          \ \"current_dsn\", section.dsn.text)()\n        with psycopg.connect(dsn, autocommit=True, prepare_threshold=None,\
+          \ connect_timeout=10) as database:\n            while True:\n                served = dict(database.execute(SERVED).fetchall())\n\
+          \                if all(served.get(name, True) for name in settings.destinations) or time.monotonic() >= deadline:\n\
+          \                    return served\n                time.sleep(0.5)\n    except psycopg.Error as error:\n      \
+          \  return type(error).__name__\n\n\ndef work():\n    \"\"\"Takes the next database until none is left.\"\"\"\n \
+          \   for name, section in unseen:\n        found[name] = look(section)\n\n\ndef warnings(served):\n    \"\"\"Yields\
+          \ each finding in one database, with `{}` where the names of the databases belong.\"\"\"\n    relay = f\"{KUBECTL}\
+          \ exec deploy/{deployment} -- relay\"\n    if isinstance(served, str):\n        yield f\"the destinations could\
+          \ not be checked{{}} ({served}). Run: {relay} check\"\n        return\n    for name, has_replica in served.items():\n\
+          \        # A replica that has such a destination may be an old one that is about to stop, so it does not count.\n\
+          \        if name not in settings.destinations:\n            yield (\n                f\"{name} is registered{{}},\
+          \ but this revision does not have it. Unless another release serves it, its \"\n                \"jobs wait. Add\
+          \ it to `destinations`, or stop routing to it when the rollout has ended: \"\n                f\"{relay} sync --retire\
+          \ {name}\"\n            )\n        elif not has_replica:\n            yield (\n                f\"{name} is registered{{}},\
+          \ but no running replica has it yet, so its jobs wait. \"\n                f\"To see why: {KUBECTL} describe deploy/{deployment};\
+          \ {KUBECTL} get pods\"\n            )\n\n\ndef place(names):\n    \"\"\"Returns the words that name these databases;\
+          \ none for a single database, whose name is empty.\"\"\"\n    more = f\" and {len(names) - NAMED} more\" if len(names)\
+          \ > NAMED else \"\"\n    return f\" in {', '.join(names[:NAMED])}{more}\" if any(names) else \"\"\n\n\nsettings\
+          \ = load()\ndeadline = time.monotonic() + int(wait_s)\nmembers, faults = {\"\": settings.database}, []\n# The image\
+          \ of a release before 1.1.0 has neither this section nor that module.\nif hasattr(settings, \"databases\") and settings.databases.is_present:\n\
+          \    from relay.operator.databases import Directory\n\n    directory = Directory(lambda: settings)\n    asyncio.run(directory.refresh())\n\
+          \    members, faults = directory.members, directory.faults\n\nfound, unseen = dict.fromkeys(members, \"no answer\
+          \ in time\"), iter(members.items())\n# The process ends without a thread that a silent database holds.\nthreads\
+          \ = [threading.Thread(target=work, daemon=True) for _ in range(AT_ONCE)]\nfor thread in threads:\n    thread.start()\n\
+          for thread in threads:\n    thread.join(deadline + MARGIN_S - time.monotonic())\n\nfindings = defaultdict(list)\n\
+          for name, served in found.items():\n    for warning in warnings(served):\n        findings[warning].append(name)\n\
+          lines = [*faults[:NAMED], *(warning.format(place(names)) for warning, names in findings.items())]\nsys.stdout.write(\"\
+          \\n\".join([f\"WARNING: {each}\" for each in lines] or [\"every registered destination is served\"]) + \"\\n\")\n"
         - outbox
         - relay
         - '60'

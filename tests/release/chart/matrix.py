@@ -29,6 +29,11 @@ BACKLOG: Values = {
 }
 
 
+def secret(name: str) -> Values:
+    """Return a reference to the connection string in a Secret."""
+    return {"secretKeyRef": {"name": name, "key": "dsn"}}
+
+
 def sidecar(name: str) -> Values:
     """Return another container, which meets the restricted profile too."""
     return {
@@ -205,6 +210,37 @@ MATRIX: dict[str, Values] = {
         ],
         "revisionHistoryLimit": 1,
         "minReadySeconds": 5,
+    },
+    "several databases": {
+        "databases": {
+            "named": {
+                "north": {"dsn": secret("db-north"), "listen_dsn": secret("db-north-direct")},
+                "south_2": {"dsn": secret("db-south")},
+            },
+            "listed": {
+                "dsn": secret("db-control"),
+                "query": "SELECT name, dbname FROM tenants",
+                "base_dsn": "host=tenants user=relay",
+                "base_password": secret("db-tenants"),
+                "hosts": ["*.db.internal"],
+            },
+        },
+        "migrate": {
+            "databases": {
+                "named": {"north": {"dsn": secret("owner-north")}},
+                "listed": {"base_dsn": secret("owner-tenants")},
+            }
+        },
+        "setup": {"skipUnreachable": True},
+        "sync": {"retire": ["old"]},
+        "test": {"destination": "billing", "database": "north"},
+        "destinations": {"billing": BILLING},
+        "config": {
+            "database": {"pool_size": 2},
+            "endpoints": ENDPOINTS,
+            "portal": {"url": "https://app.example/webhooks"},
+        },
+        "portal": {"enabled": True},
     },
     "open network": DATABASE | {"networkPolicy": {"enabled": True}},
     "setup by hand": DATABASE | {"migrate": {"enabled": False}, "sync": {"enabled": False}},

@@ -1,6 +1,6 @@
-"""The relay's own settings as JSON Schema, for the chart's `config` and `destinations`.
+"""The relay's own settings as JSON Schema, for the chart's `config`, `databases` and `destinations`.
 
-The chart sets what is left out: the addresses of the web servers, the grace period, and the destinations' place.
+The chart sets what is left out: the addresses of the web servers, the grace period, and the place of the other two.
 """
 
 import json
@@ -17,6 +17,7 @@ Schema = dict[str, Any]
 SCHEMA = CHART / "values.schema.json"
 
 _NAME = {"type": "string", "pattern": "^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$"}
+_DATABASE_NAME = {"pattern": "^[a-z0-9][a-z0-9_-]{0,62}$"}
 _KEY = {"type": "string", "pattern": "^[-._a-zA-Z0-9]{1,253}$"}
 _KEY_OF = {
     "type": "object",
@@ -58,22 +59,41 @@ _KEPT = {
 _ELSEWHERE = {
     *((section, key) for section in ("web", "portal") for key in ("host", "port")),
     ("replica", "termination_grace_s"),
+    ("databases",),
     ("destinations",),
 }
 
 
 def definitions() -> Schema:
-    """The chart's definitions of a reference, a destination and everything else in relay.yaml."""
+    """The chart's definitions of a reference, a destination, the databases and everything else in relay.yaml."""
     tree = Settings.model_json_schema()
     levels = tree["$defs"]
     mounted = _one_of(secretKeyRef=_KEY_OF, configMapKeyRef=_KEY_OF)
+    databases = _level(levels["DatabasesSection"], levels, ("databases",))
+    databases["properties"]["named"] |= {"propertyNames": _DATABASE_NAME}
+    databases["properties"]["named"]["additionalProperties"] |= {"required": ["dsn"]}
+    databases["properties"]["listed"] |= {"required": ["dsn", "query"]}
     return {
         "mounted": mounted,
         "reference": _one_of(env=_TEXT, file=_TEXT, secretKeyRef=_KEY_OF, configMapKeyRef=_KEY_OF),
         "filter": _filter(),
         "destination": _level(levels["DestinationSettings"], levels, ("destinations", "*")),
+        "databases": databases,
+        "owners": _owners(),
         "config": {key: each for key, each in _level(tree, levels, ()).items() if key != "description"},
     }
+
+
+def _owners() -> Schema:
+    """The form of `migrate.databases`."""
+    closed = {"type": "object", "additionalProperties": False}
+
+    def login(dsn: str, password: str) -> Schema:
+        properties = {dsn: _TEXT_OR_REFERENCE, password: {"$ref": "#/definitions/reference"}}
+        return closed | {"required": [dsn], "properties": properties}
+
+    named = {"type": "object", "additionalProperties": login("dsn", "password")}
+    return closed | {"properties": {"named": named, "listed": login("base_dsn", "base_password")}}
 
 
 def _filter() -> Schema:

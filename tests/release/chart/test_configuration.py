@@ -19,6 +19,8 @@ CONTENT = {
     "relay-chat": "https://chat.example/hooks/secret",
     "relay-proxy": "http://proxy.example:3128",
     "owner": "postgresql://owner@db.example/app",
+    **{name: f"host={name}" for name in ("db-north", "db-north-direct", "db-south", "db-control")},
+    **{name: f"host={name}" for name in ("owner-north", "owner-tenants")},
 }
 
 

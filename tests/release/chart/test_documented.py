@@ -42,13 +42,6 @@ def test_the_values_of_a_gitops_example_are_taken(engine: Engine, example: str, 
     assert engine.render(functools.reduce(operator.getitem, path, yaml.safe_load(snippet(PAGE, example))["spec"]))
 
 
-def test_the_database_of_a_shard_is_a_small_difference(engine: Engine) -> None:
-    shared = {"destinations": {"billing": {"url": "https://billing.example/hooks", "topics": ["order.*"]}}}
-    north = yaml.safe_load(snippet("docs/deploy/several-databases.md", "north"))
-    north["destinations"]["billing"] |= shared["destinations"]["billing"]  # as Helm merges two files
-    assert engine.render(north)
-
-
 def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values monitoring")))
     alerts, dashboards = one(rendered, "PrometheusRule"), one(rendered, "ConfigMap", "relay-dashboards")

@@ -30,6 +30,10 @@ WRONG: dict[str, Values] = {
     "config.replica.termination_grace_s": {"config": {"replica": {"termination_grace_s": 10}}},
     "config.replica.lease_s": {"config": {"replica": {"lease_s": "60 moons"}}},
     "config.destinations": {"config": {"destinations": {}}},
+    "config.databases": {"config": {"databases": {}}},
+    "databases.named.north": {"databases": {"named": {"north": {"existingSecret": "north"}}}},
+    "databases.listed": {"databases": {"listed": {"dsn": "host=db"}}},
+    "migrate.databases.listed": {"migrate": {"databases": {"listed": {"dsn": "host=db"}}}},
     "config.web.port": {"config": {"web": {"port": 1}}},
     "resources.limits": {"resources": {"limits": None}},
     # No drain is shorter than 5 s.
@@ -41,7 +45,20 @@ WRONG: dict[str, Values] = {
     "sync.retire.0": {"sync": {"retire": ["Old Search"]}},
 }
 
+NORTH: Values = {"databases": {"named": {"north": {"dsn": "host=north"}}}}
+SEVERAL: Values = NORTH | {"database": {}}
 CONTRADICTORY: dict[str, Values] = {
+    "database.existingSecret is for a single database": NORTH,
+    "config.database.dsn is for a single database": SEVERAL | {"config": {"database": {"dsn": "host=db"}}},
+    "migrate.existingSecret is for a single database": SEVERAL | {"migrate": {"existingSecret": "owner"}},
+    "autoscaling.keda queries a single database": SEVERAL
+    | {"autoscaling": {"enabled": True, "keda": {"enabled": True}}},
+    "test.database is west, which databases.named does not have": SEVERAL | {"test": {"database": "west"}},
+    "migrate.databases.named has west, which databases.named does not have": SEVERAL
+    | {"migrate": {"databases": {"named": {"west": {"dsn": "host=west"}}}}},
+    "migrate.databases.listed needs databases.listed": SEVERAL
+    | {"migrate": {"databases": {"listed": {"base_dsn": "host=db"}}}},
+    "setup.skipUnreachable is for several databases": {"setup": {"skipUnreachable": True}},
     "no database: set database.existingSecret": {"database": {"existingSecret": ""}},
     "database.existingSecret and config.database.dsn are both set": {"config": {"database": {"dsn": "host=db"}}},
     "terminationGracePeriodSeconds is 34 s, but must be at least 35 s: config.replica.drain_s (25 s)": {

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from tests.release.chart.helm import CHART
+from tests.support.ports import free_port
 
 # It stays live however long the test takes.
 REPLICA = """
@@ -20,9 +21,10 @@ VALUES ('r1', '0', now(), now() + interval '1 h', %s)
 def hook(tmp_path):
     """Runs the hook for a revision that has billing, and returns its lines."""
 
-    def run(dsn):
+    def run(dsn=None, **databases):
+        groups = {"databases": databases} if databases else {"database": {"dsn": dsn}}
         destinations = {"billing": {"url": "http://127.0.0.1:9/", "signed": False}}
-        (tmp_path / "relay.yaml").write_text(json.dumps({"database": {"dsn": dsn}, "destinations": destinations}))
+        (tmp_path / "relay.yaml").write_text(json.dumps(groups | {"destinations": destinations}))
         argv = [sys.executable, CHART / "files/served.py", "outbox", "relay", "0"]
         environment = {"RELAY_CONFIG": str(tmp_path / "relay.yaml")}
         return subprocess.run(argv, env=environment, capture_output=True, text=True, check=True).stdout.splitlines()
@@ -58,3 +60,21 @@ def test_a_destination_whose_replicas_have_not_started_is_named(hook, database):
 def test_a_database_without_the_tables_is_a_warning(hook, new_database):
     [line] = hook(new_database)
     assert line.startswith("WARNING: the destinations could not be checked (UndefinedTable)")
+
+
+def test_each_finding_names_its_databases(hook, several):
+    dsns = several("north", "south", "east")
+    for name, dsn in dsns.items():
+        prepare(dsn, registered=["billing"] if name == "east" else ["audit", "billing"], served=["billing"])
+    dsns["west"] = f"host=127.0.0.1 port={free_port()}"
+    left, unreachable = hook(named={name: {"dsn": dsn} for name, dsn in dsns.items()})
+    assert left.startswith("WARNING: audit is registered in north, south, but this revision does not have it")
+    assert unreachable.startswith("WARNING: the destinations could not be checked in west (OperationalError)")
+
+
+def test_listed_databases_are_checked_and_a_faulty_row_is_named(hook, database):
+    prepare(database, registered=["billing"], served=[])
+    query = "SELECT unnest(ARRAY['north', 'Bad Name']) AS name, current_database()::text AS dbname"
+    row, waiting = hook(listed={"dsn": database, "query": query})
+    assert (row.startswith("WARNING: databases.listed: "), "Bad Name" in row) == (True, True)
+    assert waiting.startswith("WARNING: billing is registered in north, but no running replica has it yet")

@@ -25,7 +25,7 @@ UPGRADE = "helm upgrade --install"
 
 @dataclass
 class Installation:
-    """`values` is what the next install or upgrade finds in values.yaml. `traffic` is that of the database `app`."""
+    """`values` is what the next install or upgrade finds in values.yaml. Steps watch `traffic`."""
 
     major: str
     terminal: Terminal
@@ -61,7 +61,11 @@ class Installation:
     def documented(self, words: str) -> str:
         """The page's command with these words, with the test's database in it. It finds `values` in values.yaml."""
         self.write("values.yaml", self.values)
-        return page.command(words).replace("db.example", f"{self.database.host}:{self.database.port}")
+        return self.addressed(page.command(words))
+
+    def addressed(self, command: str) -> str:
+        """A page's command, with the address of the test's database in it."""
+        return command.replace("db.example", f"{self.database.host}:{self.database.port}")
 
     async def type(self, words: str) -> str:
         """Runs the page's command with these words, which must succeed, and returns its output."""
@@ -106,9 +110,9 @@ class Installation:
         """The destinations that get new jobs."""
         return set(await self.query("SELECT name FROM outbox.destination WHERE retired_at IS NULL"))
 
-    async def query(self, statement: str, database: str = "app") -> list[Any]:
-        """Runs SQL as the superuser, while the receiver goes on answering."""
-        return await asyncio.to_thread(self.database.execute, statement, database)
+    async def query(self, statement: str, database: str | None = None) -> list[Any]:
+        """Runs SQL as the superuser, by default in the database of `traffic`, while the receiver goes on answering."""
+        return await asyncio.to_thread(self.database.execute, statement, database or self.traffic.name)
 
     async def take(self, step: Callable[[Self], Awaitable[None]], *, may_repeat: bool = False) -> None:
         """Takes a step under load. Then the replicas must catch up, with every entity in order and no job repeated."""

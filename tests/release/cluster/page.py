@@ -8,7 +8,6 @@ from tests.support.pages import blocks, inline_code, snippet, text
 
 PAGE = "docs/deploy/kubernetes.md"
 EXAMPLES = "docs/deploy/chart-examples.md"
-SEVERAL = "docs/deploy/several-databases.md"
 
 
 def commands(words: str, page: str = PAGE) -> list[str]:

@@ -1,11 +1,25 @@
 """The order of the steps. Each step leaves a release that serves `billing`."""
 
 from tests.release.cluster.installation import Installation
-from tests.release.cluster.steps import examples, failures, life_cycle, pods, portal
+from tests.release.cluster.steps import databases, examples, failures, life_cycle, pods, portal
 
 
 async def quick(installation: Installation) -> None:
+    """The Helms run at the same time, so several databases cost no time if one of them takes that case."""
+    if installation.major == "3":
+        await life_cycle.install(installation)
+        await _test_upgrade_and_roll_back(installation)
+        return
+    installation.values, [north, south] = await databases.prepare(installation)
+    installation.traffic = north
     await life_cycle.install(installation)
+    async with south.flowing():
+        await _test_upgrade_and_roll_back(installation)
+    assert south.answered("audit")
+    databases.assert_kept_apart([north, south])
+
+
+async def _test_upgrade_and_roll_back(installation: Installation) -> None:
     async with installation.traffic.flowing():
         for step in (pods.find_bytecode, life_cycle.helm_test, life_cycle.add_destination, life_cycle.roll_back):
             await installation.take(step)
@@ -35,7 +49,7 @@ async def whole(installation: Installation, commit: str) -> None:
             examples.dashboard_metrics_and_trace,
             examples.sidecar,
             examples.token,
-            examples.two_databases,
+            databases.upgrade_with_an_unreachable_database,
             failures.uninstall_and_install_again,
             portal.portal_beside_the_replicas,  # last, since it leaves endpoints enabled in the database
         ):

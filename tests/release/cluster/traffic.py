@@ -30,7 +30,7 @@ class Traffic:
 
     def __init__(self, name: str, dsn: str, receiver: Receiver) -> None:
         self.committed: list[str] = []
-        self._name = name
+        self.name = name
         self._dsn = dsn
         self._receiver = receiver
         self._producer: asyncio.Task[None] | None = None
@@ -63,7 +63,7 @@ class Traffic:
 
     def arrivals(self, destination: str | None = None) -> list[Arrival]:
         """The requests with this producer's jobs, for one destination or for all."""
-        own = [each for each in self._receiver.arrivals if each.key.startswith(f"{self._name}-")]
+        own = [each for each in self._receiver.arrivals if each.key.startswith(f"{self.name}-")]
         return [each for each in own if destination is None or each.path == f"/{destination}"]
 
     def duplicates(self) -> int:
@@ -84,13 +84,13 @@ class Traffic:
         return {each.key for each in self.arrivals(destination) if each.ended is not None}
 
     async def _delivered(self, keys: set[str]) -> None:
-        await until(f"the jobs of {self._name} are delivered", lambda: keys <= self.answered("billing"))
+        await until(f"the jobs of {self.name} are delivered", lambda: keys <= self.answered("billing"))
 
     async def _produce(self) -> None:
         async with await psycopg.AsyncConnection.connect(self._dsn, autocommit=True) as connection:
             while not self._stopping:
                 number = len(self.committed)
-                key = f"{self._name}-{number}"
+                key = f"{self.name}-{number}"
                 await connection.execute(INSERT, (f"order-{number % ENTITIES}", key))
                 self.committed.append(key)
                 await asyncio.sleep(PAUSE_S)

@@ -1,4 +1,4 @@
-"""The examples of docs/deploy/chart-examples.md and several-databases.md that need nothing else in the cluster."""
+"""The examples of docs/deploy/chart-examples.md that need nothing else in the cluster."""
 
 import contextlib
 import copy
@@ -15,7 +15,6 @@ from tests.release.cluster import page
 from tests.release.cluster.installation import Installation
 from tests.release.cluster.terminal import until
 from tests.release.image.archive import REPOSITORY
-from tests.support.pages import snippet
 
 #: Stands in for the images of the examples' init containers, which cannot be pulled here.
 IMAGE = f"{REPOSITORY}:{__version__}"
@@ -98,31 +97,6 @@ async def token(it: Installation) -> None:
     async with upgraded(it, example | {"database": {}, "migrate": {}}):
         await it.type("helm test")
     await it.query("REVOKE outbox_owner FROM relay")
-
-
-async def two_databases(it: Installation) -> None:
-    """Two more releases share the namespace and the receiver, and each delivers the jobs of its own database."""
-    it.write("destinations.yaml", {key: it.values[key] for key in ("image", "destinations")} | {"replicaCount": 1})
-    traffic = {}
-    for name in ("north", "south"):
-        await it.query(f"CREATE DATABASE {name} OWNER outbox_owner")
-        dsn = f"postgresql://outbox_owner:one@{it.database.host}:{it.database.port}/{name}"
-        await it.kubectl(f"create secret generic database-{name} --from-literal=dsn={dsn}")
-        (it.terminal.folder / f"{name}.yaml").write_text(snippet(page.SEVERAL, "north").replace("north", name))
-        await it.terminal.run(page.command(f"relay-{name}", page.SEVERAL))
-        await it.rolled_out(f"relay-{name}")
-        traffic[name] = it.traffic_of(name)
-
-    async with traffic["south"].flowing():
-        async with traffic["north"].flowing():
-            await traffic["north"].caught_up()
-            await traffic["south"].caught_up()
-        await it.terminal.run("helm uninstall relay-north --namespace outbox --wait")
-        await traffic["south"].caught_up()
-    await it.terminal.run("helm uninstall relay-south --namespace outbox --wait")
-    for name, each in traffic.items():
-        assert {arrival.headers["X-Database"] for arrival in each.arrivals()} == {name}
-        assert each.duplicates() == 0
 
 
 @contextlib.asynccontextmanager

@@ -1,0 +1,53 @@
+{{- /* Not empty if the release has several databases. */ -}}
+{{- define "relay.several" -}}
+{{- if or (.Values.databases).named (.Values.databases).listed }}true{{ end -}}
+{{- end }}
+
+{{- /* Fails if values for a single database are mixed with those for several. */ -}}
+{{- define "relay.oneOrSeveral" -}}
+{{- $values := .Values -}}
+{{- $common := default dict ($values.config).database -}}
+{{- if include "relay.several" . -}}
+  {{- range $key, $value := dict "database.existingSecret" $values.database.existingSecret "config.database.dsn" $common.dsn "config.database.listen_dsn" $common.listen_dsn -}}
+    {{- if $value }}{{ fail (printf "%s is for a single database, but databases is set too; move it to databases.named" $key) }}{{ end -}}
+  {{- end -}}
+  {{- if $values.migrate.existingSecret -}}
+    {{- fail "migrate.existingSecret is for a single database, but databases is set too; move it to migrate.databases" -}}
+  {{- end -}}
+  {{- if and $values.autoscaling.enabled ($values.autoscaling.keda).enabled -}}
+    {{- fail "autoscaling.keda queries a single database, but databases is set; scale by CPU, or by the metric relay_backlog_age_seconds in autoscaling.metrics" -}}
+  {{- end -}}
+  {{- $tested := ($values.test).database -}}
+  {{- if and $tested (not $values.databases.listed) (not (hasKey $values.databases.named $tested)) -}}
+    {{- fail (printf "test.database is %s, which databases.named does not have" $tested) -}}
+  {{- end -}}
+{{- else -}}
+  {{- range $key, $value := dict "migrate.databases" $values.migrate.databases "setup.skipUnreachable" $values.setup.skipUnreachable "test.database" ($values.test).database -}}
+    {{- if $value }}{{ fail (printf "%s is for several databases, but databases is not set; remove it" $key) }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{- /* The values for the schema's owner, as JSON: `databases` has the connection strings of `migrate.databases`. */ -}}
+{{- define "relay.ownerValues" -}}
+{{- $values := deepCopy .Values -}}
+{{- range $name, $owner := ($values.migrate.databases).named -}}
+  {{- if not (hasKey (default dict ($values.databases).named) $name) -}}
+    {{- fail (printf "migrate.databases.named has %s, which databases.named does not have" $name) -}}
+  {{- end -}}
+  {{- $_ := set $values.databases.named $name $owner -}}
+{{- end -}}
+{{- with ($values.migrate.databases).listed -}}
+  {{- $listed := required "migrate.databases.listed needs databases.listed" ($values.databases).listed -}}
+  {{- $_ := set $values.databases "listed" (merge (omit $listed "base_dsn" "base_password" "base_listen_dsn") .) -}}
+{{- end -}}
+{{- toJson $values -}}
+{{- end }}
+
+{{- /* The files of a ConfigMap for pods that may connect as the owner. Only those pods mount the owner's Secrets. */ -}}
+{{- define "relay.configFiles" -}}
+relay.yaml: | {{- include "relay.yaml" . | nindent 2 }}
+{{- if .Values.migrate.databases }}
+owner.yaml: | {{- include "relay.yaml" (dict "Values" (include "relay.ownerValues" . | fromJson)) | nindent 2 }}
+{{- end }}
+{{- end }}
