@@ -2,20 +2,17 @@
 
 import asyncio
 import contextlib
-import logging
 import math
 from collections.abc import Mapping
 
 from relay.model.loop import LoopName
+from relay.runtime.list_faults import ListFaults
 from relay.runtime.member import Member
 from relay.runtime.process import Process
-from relay.telemetry import event
 
 # How long a database waits for those before it in the list, one of which may be the same database. If such a one
 # answers later, it takes over.
 _EARLIER_S = 1.0
-# Of a list with thousands of faulty rows, only so many are logged.
-_MOST_LOGGED = 20
 
 
 class Members:
@@ -28,8 +25,7 @@ class Members:
         #: How many databases have left with jobs that were unfinished, or could not be counted.
         self.left_unfinished = 0
         self._stopping = False
-        self._list_fault: str | None = None
-        self._row_faults: Mapping[str, str] = {}
+        self._faults = ListFaults()
         process.loops.add(LoopName.DATABASES, self._step)
 
     async def stop(self) -> None:
@@ -45,7 +41,7 @@ class Members:
         self._process.directory.reconfigure()
         self._follow()
         await self._process.directory.refresh()
-        self._report()
+        self._faults.report(self._process.directory)
         self._follow()
         listed = self._process.settings.databases.listed
         return listed.every_s * self._process.rng.uniform(0.9, 1.1) if listed.is_present else math.inf
@@ -94,20 +90,6 @@ class Members:
             if each.outbox is not None:
                 each.outbox.in_doubt.set()
         return None
-
-    def _report(self) -> None:
-        """Logs each fault of the list once."""
-        directory = self._process.directory
-        if directory.list_fault != self._list_fault:
-            if directory.list_fault is None:
-                event(logging.INFO, "database_list_read")
-            else:
-                advice = "the databases of the previous list stay in use"
-                event(logging.ERROR, "database_list_refused", why=directory.list_fault, advice=advice)
-        new = [why for name, why in directory.row_faults.items() if why != self._row_faults.get(name)]
-        for why in new[:_MOST_LOGGED]:
-            event(logging.ERROR, "database_row_refused", why=why, rows=len(directory.row_faults))
-        self._list_fault, self._row_faults = directory.list_fault, directory.row_faults
 
 
 async def _tried(members: list[Member]) -> None:

@@ -16,6 +16,7 @@ from relay.errors import ConfigError, RelayError
 from relay.operator.databases import Directory
 from relay.operator.pools import Pools
 from relay.operator.portal import forget_sessions
+from relay.runtime.list_faults import ListFaults
 from relay.runtime.startup import open_pool, usable_schema
 from relay.telemetry import event
 from relay.web.portal.app import CONNECTIONS, Portal
@@ -35,7 +36,7 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
     if not settings.databases.is_present:
         await usable_schema(settings)
     directory = Directory(lambda: settings)
-    await _refresh(directory)
+    await directory.refresh()
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -84,20 +85,11 @@ async def _running(loop: Coroutine[None, None, None]) -> AsyncIterator[None]:
 
 
 async def _follow(directory: Directory, every_s: float) -> None:
+    faults = ListFaults()
     while True:
+        faults.report(directory)
         await asyncio.sleep(every_s)
-        await _refresh(directory)
-
-
-async def _refresh(directory: Directory) -> None:
-    """Reads the list, and reports each fault when it appears."""
-    list_fault, row_faults = directory.list_fault, set(directory.row_faults.values())
-    await directory.refresh()
-    if directory.list_fault not in {None, list_fault}:
-        event(logging.ERROR, "database_list_refused", why=directory.list_fault)
-    for why in directory.row_faults.values():
-        if why not in row_faults:
-            event(logging.ERROR, "database_row_refused", why=why)
+        await directory.refresh()
 
 
 async def _forget(pools: Pools) -> None:

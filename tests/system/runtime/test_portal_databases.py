@@ -1,4 +1,4 @@
-"""`relay portal` with several databases, each of which has a tenant acme."""
+"""The portal with several databases, each of which has a tenant acme."""
 
 import asyncio
 import contextlib
@@ -16,12 +16,14 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.operator.portal import PortalSessions
 from relay.web.portal.app import CONNECTIONS
+from relay.web.portal.guard import form_token_of
 from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, event, text
 from tests.integration.tenants.conftest import job, rows
 from tests.support.endpoints import SECTION, enable
 from tests.support.ports import free_port
 from tests.support.replica import PATIENCE_S, Installation, Replica
 
+TOKEN = "endpoints-token-0123456789"
 CONNECTED = "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal' AND datname = current_database()"
 
 
@@ -54,8 +56,7 @@ class Running:
 @pytest.fixture
 async def dsns(installation, several):
     found = several("north", "south")
-    for installation.dsn in found.values():
-        await enable(installation)
+    await enable(installation, databases=named(found))
     return found
 
 
@@ -197,3 +198,36 @@ async def test_a_listed_database_joins_and_leaves_without_a_restart(start, dsns)
         await eventually(has_left)
         assert len(portal.process.logged("database_row_refused")) == 1
         assert await portal.process.stop() == 0
+
+
+async def test_a_replica_issues_links_and_serves_the_portal_and_the_endpoints_of_each_database(
+    installation, dsns, receiver
+):
+    api, port = free_port(), free_port()
+    installation.environment["TOKEN"] = TOKEN
+    web, portal = {"port": api, "endpoints_token": {"env": "TOKEN"}}, {"url": ORIGIN + BASE, "port": port}
+    installation.configure({}, endpoints=SECTION, databases=named(dsns), web=web, portal=portal)
+    replica = await installation.start()
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=PATIENCE_S, trust_env=False) as client:
+
+        async def call(name, verb):
+            url = f"http://127.0.0.1:{api}/admin/api/v1/databases/{name}/tenants/acme/portal/{verb}"
+            return (await client.post(url, headers={"Authorization": f"Bearer {TOKEN}"})).json()
+
+        customers = []
+        for name, dsn in dsns.items():
+            await replica.event("database_served", database=name)
+            opened = await Site(None, None, client).use((await call(name, "link"))["url"].partition("#")[2])
+            token = opened.headers["set-cookie"].split(";")[0].partition("=")[2]
+            customers.append(Customer(client, opened.json()["home"].removesuffix("/"), token, form_token_of(token)))
+            await customers[-1].post("/endpoints/new", {"url": receiver.url(f"/{name}"), "topics": "*"})
+            async with await connect(dsn) as connection:
+                await job(connection, "acme", entity_key=f"of-{name}")
+
+        arrivals = await receiver.wait_for(2)
+        assert {(each.path, each.headers["Relay-Entity-Key"]) for each in arrivals} == {
+            ("/north", "of-north"),
+            ("/south", "of-south"),
+        }
+        assert (await call("north", "revoke"))["revoked"] == 1
+        assert [(await each.get("/")).status_code for each in customers] == [403, 200]
