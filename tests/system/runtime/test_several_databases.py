@@ -1,0 +1,107 @@
+"""Follows docs/deploy/several-databases.md, with two replicas."""
+
+import json
+from collections import Counter
+
+import httpx
+import pytest
+import yaml
+
+from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, event, form_token_of
+from tests.support.endpoints import KEY, SECTION
+from tests.support.pages import snippet
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver
+from tests.support.replica import PATIENCE_S
+from tests.system.runtime.several import dbname, insert, origins, run
+
+PAGE = "docs/deploy/several-databases.md"
+NAMES = ("north", "south", "west")
+TOKEN = "the-token-of-the-administrator"
+OF_ACME = (
+    "INSERT INTO outbox.job (topic, tenant, payload) VALUES ('invoice.sent', 'acme', to_jsonb(%s::text)) RETURNING id"
+)
+
+
+@pytest.fixture
+def empty(postgres, request):
+    """Creates a database that is not migrated."""
+    return lambda name: postgres.create_database(f"{name}_{request.node.name[5:20]}")
+
+
+async def succeed(installation, *arguments):
+    done = await installation.command(*arguments)
+    assert done.code == 0, done.error
+    return done.output
+
+
+async def enter(portal: httpx.AsyncClient, link: str) -> Customer:
+    answer = await Site(None, None, portal).use(link.partition("#")[2])
+    token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
+    return Customer(portal, answer.json()["home"].removesuffix("/"), token, form_token_of(token))
+
+
+async def test_named_databases_share_commands_replicas_dashboard_and_portal(installation, receiver: Receiver, empty):
+    dsns = {name: empty(name) for name in NAMES}
+    web_port, portal_port = free_port(), free_port()
+    installation.environment |= {f"{name.upper()}_DSN": dsn for name, dsn in dsns.items()}
+    installation.environment |= {"ENDPOINT_KEY": KEY, "RELAY_WEB_ADMIN_TOKEN": TOKEN}
+    installation.configure(
+        {"shop": {"url": receiver.url(), "topics": ["order.*"]}},
+        endpoints=SECTION,
+        portal={"url": ORIGIN + BASE},
+        **yaml.safe_load(snippet(PAGE, "named")),
+    )
+    for line in snippet(PAGE, "commands").splitlines():
+        output = await succeed(installation, *line.split()[1:])
+        assert [name for name in NAMES if name not in output] == []
+
+    replicas = [await installation.start("one")]
+    installation.environment |= {"RELAY_WEB_PORT": str(web_port), "RELAY_PORTAL_PORT": str(portal_port)}
+    replicas.append(await installation.start("two"))
+    for name, dsn in dsns.items():
+        for replica in replicas:
+            await replica.event("database_served", database=name)
+        await insert(dsn, 20, entities=4)
+    assert Counter(origins(await receiver.wait_for(60))) == dict.fromkeys(NAMES, 20)
+
+    options = {"timeout": PATIENCE_S, "trust_env": False}
+    bearer = {"Authorization": f"Bearer {TOKEN}"}
+    async with (
+        httpx.AsyncClient(base_url=f"http://127.0.0.1:{web_port}/admin", headers=bearer, **options) as admin,
+        httpx.AsyncClient(base_url=f"http://127.0.0.1:{portal_port}", **options) as portal,
+    ):
+        overview = (await admin.get("/", follow_redirects=True)).text
+        assert [name for name in NAMES if f"/admin/databases/{name}" not in overview] == []
+        for number, (name, dsn) in enumerate(dsns.items(), 1):
+            tenant = f"/api/v1/databases/{name}/tenants/acme"
+            added = await admin.post(f"{tenant}/endpoints", json={"url": receiver.url(f"/{name}"), "topics": ["*"]})
+            assert added.status_code == 201, added.text
+            [(job_id,)] = await run(dsn, OF_ACME, f"for-{name}")
+            arrival = (await receiver.wait_for(60 + number))[-1]
+            assert (arrival.path, json.loads(arrival.body)) == (f"/{name}", f"for-{name}")
+            assert "Relay-Database" not in arrival.headers
+            customer = await enter(portal, (await admin.post(f"{tenant}/portal/link", json={})).json()["url"])
+            assert f"for-{name}" in await customer.read(event(job_id))
+
+
+async def test_a_listed_database_is_added_and_removed_without_a_restart(installation, receiver: Receiver, empty):
+    control = installation.environment["CONTROL_DSN"] = empty("control")
+    await run(control, snippet(PAGE, "table"))
+    databases = yaml.safe_load(snippet(PAGE, "listed"))["databases"]
+    databases["listed"]["every_s"] = 0.2
+    installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}}, databases=databases)
+    replicas = await installation.start_two()
+
+    dsns = {name: empty(name) for name in ("acme", "globex")}
+    for number, (name, dsn) in enumerate(dsns.items(), 1):
+        await run(control, "INSERT INTO tenants VALUES (%s, %s)", name, dbname(dsn))
+        await succeed(installation, "migrate", "--database", name)
+        await insert(dsn)
+        assert origins(await receiver.wait_for(number))[-1] == name
+
+    await run(control, "DELETE FROM tenants WHERE name = 'acme'")
+    for replica in replicas:
+        await replica.event("database_left", database="acme")
+    await run(control, f'DROP DATABASE "{dbname(dsns["acme"])}"')
+    assert "acme" not in await succeed(installation, "status")
