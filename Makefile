@@ -207,6 +207,9 @@ pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, wi
 lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
 	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
 
+databases: $(READY) ## measure what 32 databases cost one replica; needs the git history; QUICK=1 JSON=1 ONLY=silent
+	@$(BIN)/python -m tests.bench.databases $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
+
 latest: $(READY) ## drain VERSIONS=1000 of each of 1,000 entities with latest_only and without; prints JSON
 	@$(BIN)/python -m tests.bench.latest $(if $(VERSIONS),--versions $(VERSIONS))
 

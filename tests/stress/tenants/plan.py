@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from tests.stress.tenants.seed import Population
-from tests.stress.tenants.side import Side
 
+S = TypeVar("S")
 T = TypeVar("T")
 
 
@@ -42,9 +42,7 @@ QUICK = Plan(
 )
 
 
-async def by_turns(
-    case: Side, baseline: Side, turns: int, measure: Callable[[Side, int], Awaitable[T]]
-) -> list[tuple[T, T]]:
+async def by_turns(case: S, baseline: S, turns: int, measure: Callable[[S, int], Awaitable[T]]) -> list[tuple[T, T]]:
     """Measures both sides in each turn. They go first in turn."""
     found = []
     for turn in range(turns):

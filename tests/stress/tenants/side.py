@@ -99,7 +99,7 @@ class Side:
         if self.replica is None:
             return
         if self.replica.poll() is None:
-            self.peak_mib = max(self.peak_mib, _peak_mib(self.replica.pid))
+            self.peak_mib = max(self.peak_mib, peak_mib(self.replica.pid))
         self.replica.kill()
         await asyncio.to_thread(self.replica.wait)
         self.sandbox.forget(self.replica)
@@ -135,7 +135,8 @@ class Side:
         return self.sandbox.start(argv, log=self._log, env={**ENVIRONMENT, **secrets, **trust})
 
 
-def _peak_mib(pid: int) -> float:
+def peak_mib(pid: int) -> float:
+    """The most resident memory that a running process has had."""
     [line] = [line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmHWM")]
     return int(line.split()[1]) / 1024
 
