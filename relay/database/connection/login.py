@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+import traceback
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any, Self
@@ -43,8 +44,10 @@ class Login:
             self._attempts.add(deadline)
             try:
                 yield
-            except (psycopg.Error, OSError) as error:
-                self.failure = " ".join(str(error).split())
+            except BaseException as error:
+                self.failure = " ".join(str(error).split()) or None
+                # psycopg's frames hold the socket of an unanswered attempt, in a cycle that may be collected late.
+                traceback.clear_frames(error.__traceback__)
                 raise
             else:
                 self.failure = None

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import socket
 from collections.abc import Iterator
 
@@ -23,6 +24,21 @@ def port() -> Iterator[socket.socket]:
         bound.bind(("127.0.0.1", 0))
         bound.setblocking(False)  # noqa: FBT003 - it takes no keyword
         yield bound
+
+
+@pytest.fixture(autouse=True)
+def _no_collection() -> Iterator[None]:
+    """A socket must not wait for the garbage collector."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
+async def closed_by_client(accepted: socket.socket) -> None:
+    """Returns when the client has closed the connection."""
+    with accepted, contextlib.suppress(ConnectionResetError):
+        while await asyncio.get_running_loop().sock_recv(accepted, 1024):
+            pass
 
 
 def dsn_of(port: socket.socket) -> str:
@@ -52,9 +68,14 @@ async def test_closing_ends_an_attempt_to_connect_to_a_silent_server(port: socke
         with pytest.raises(UNAVAILABLE):
             await borrower
         assert asyncio.all_tasks() <= before
-        with accepted, contextlib.suppress(ConnectionResetError):
-            while await loop.sock_recv(accepted, 1024):
-                pass
+        await closed_by_client(accepted)
+
+
+async def test_an_attempt_to_connect_that_times_out_closes_its_socket(port: socket.socket) -> None:
+    port.listen()
+    async with asyncio.timeout(20), Database(dsn_of(port), name="absent", connect_timeout_s=2):
+        accepted, _ = await asyncio.get_running_loop().sock_accept(port)
+        await closed_by_client(accepted)
 
 
 async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(database: str) -> None:
