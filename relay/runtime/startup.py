@@ -55,6 +55,7 @@ def open_pool(
     on_event_lost: Callable[[str], None],
     pool_size: int | None = None,
     stays_connected: bool = True,
+    frugal: bool = False,
 ) -> Database:
     """Returns a pool that connects when its context is entered, or, without `stays_connected`, when it is used."""
     return Database(
@@ -62,7 +63,7 @@ def open_pool(
         name=name,
         pool_size=pool_size or database.pool_size,
         stays_connected=stays_connected,
-        frugal=stays_connected,
+        frugal=frugal,
         prepared_statements=database.prepared_statements,
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,

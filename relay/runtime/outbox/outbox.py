@@ -53,7 +53,7 @@ class Outbox:
         self._destinations.watch(tally.add)
         #: Set when the connection string may lead to another server than before.
         self.in_doubt = asyncio.Event()
-        self.database = open_pool(section, name, on_event_lost=process.report_lost_event)
+        self.database = open_pool(section, name, on_event_lost=process.report_lost_event, frugal=True)
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
         self.loops = Loops(process.rng)
