@@ -44,7 +44,10 @@ async def catch_up(
     newest = max([catalogue.generation, *(each.generation for each in known.values())])
     lacks = is_new and (endpoints is not None or any(each.topics or each.name not in known for each in destinations))
     if not (lacks or (generation > newest and (destinations or endpoints))):
-        return None
+        # A sync writes the catalogue last, so it may have been interrupted before that.
+        if endpoints is None or catalogue.enabled is not None or generation < newest:
+            return None
+        destinations = ()
     if is_new:
         await database.transact(("route_later", {}))
     await registry.sync(destinations, generation=generation, retire=(), endpoints=endpoints)

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 from relay.database.row import Row
 from relay.database.statements import Parameters
@@ -14,6 +15,8 @@ from relay.rules.fingerprints import ROLLOUT_S, Target, disagreement, fingerprin
 FINGERPRINTS: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})
 # The next beat waits for `update`. So after this time, `update` leaves the remaining destinations to its next call.
 _BUDGET_S = 0.5
+# A hash takes 16 MiB, and each database has its own salt. So all databases share one thread.
+_THREAD = ThreadPoolExecutor(1, "fingerprints")
 
 
 class Fingerprints:
@@ -45,18 +48,18 @@ class Fingerprints:
 
     async def update(self, to_compare: Collection[str], now_epoch_s: float, *, alone: bool) -> None:
         """Computes what is missing for the destinations `to_compare`, and forgets the others' fingerprints."""
-        until_s = time.monotonic() + _BUDGET_S
+        until_s, loop = time.monotonic() + _BUDGET_S, asyncio.get_running_loop()
         self._keep(set(to_compare))
         # Once `of_all` is published, it must follow the configuration even while no other replica compares it.
         if self._outdated and not (alone and self.of_all is None):
             targets = self._targets
-            self.of_all = await asyncio.to_thread(fingerprint_of_all, targets, self._salt)
+            self.of_all = await loop.run_in_executor(_THREAD, fingerprint_of_all, targets, self._salt)
             # `configure` may be called during each wait.
             self._outdated = targets != self._targets
         for name in to_compare:
             if name in self.of_each or (compared := self._targets.get(name)) is None:
                 continue
-            found = await asyncio.to_thread(fingerprints_of, name, compared, self._salt)
+            found = await loop.run_in_executor(_THREAD, fingerprints_of, name, compared, self._salt)
             if compared == self._targets.get(name):
                 self.of_each = {**self.of_each, name: {**found, "since": now_epoch_s}}
             if time.monotonic() > until_s:

@@ -40,7 +40,7 @@ def faults_of(error: ConfigError) -> list[Finding]:
 def _connections(settings: Settings, destinations: Sequence[Destination]) -> list[Finding]:
     """The budget of a replica that is started with the same limits as this command."""
     setting, endpoints = settings.replica.connection_budget, settings.endpoints
-    budget = obtain_budget(setting, pool_size=settings.database.pool_size, endpoints=endpoints.is_present)
+    budget = obtain_budget(setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present)
     sentences = budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight)
     too_low = [Finding("connections", "warning", sentence) for sentence in sentences]
     return too_low or [Finding("connections", "ok", budget.sentence)]

@@ -18,7 +18,8 @@ from relay.operator.registry import Destinations
 from relay.runtime.process import Process
 from relay.telemetry import event
 
-_RETRY_S = 15.0
+# A sync is refused while `relay migrate` builds the indexes for endpoints, which takes a moment in a new database.
+_FIRST_RETRY_S, _LONGEST_RETRY_S = 0.5, 15.0
 
 
 class RegistryKeeper:
@@ -30,6 +31,7 @@ class RegistryKeeper:
         self._on_synced = on_synced
         self._compared: Settings | None = None
         self._refused_why: str | None = None
+        self._retry_s = 0.0
 
     async def step(self) -> float:
         """Syncs the database if it was missed, and logs what still differs; returns the seconds until the next step."""
@@ -40,7 +42,8 @@ class RegistryKeeper:
         if settings is not self._compared:
             await report_differences(self._database, settings, destinations, self._process.skipped)
         self._compared = settings
-        return math.inf if self._refused_why is None else _RETRY_S
+        self._retry_s = min(_LONGEST_RETRY_S, 2 * self._retry_s or _FIRST_RETRY_S) if self._refused_why else 0.0
+        return self._retry_s or math.inf
 
     async def _catch_up(self, generation: int, destinations: Sequence[Destination]) -> None:
         policy, actor = self._process.endpoint_policy, self._process.locked_by

@@ -9,6 +9,7 @@ import pytest
 from aiohttp import web
 
 from relay.database.schema.migrate import migrate
+from tests.support.endpoints import KEY, SECTION
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.system.runtime.several import Control, dbname, insert, named, origins, run
@@ -212,3 +213,27 @@ async def test_a_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
     await replica.event("database_served", database="acme")
     found = await run(dsns["acme"], "SELECT name FROM outbox.destination WHERE retired_at IS NULL ORDER BY 1")
     assert [name for (name,) in found] == expected
+
+
+async def test_a_database_whose_sync_is_refused_is_synced_once_the_cause_is_gone(
+    installation, receiver: Receiver, several
+):
+    dsns = several("acme")
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure(shop(receiver), databases=named(dsns), endpoints=SECTION)
+    replica = await installation.start()
+    assert "two more indexes" in (await replica.event("database_not_synced", database="acme"))["why"]
+    await insert(dsns["acme"])
+    await migrate(dsns["acme"], endpoints=True)
+    assert origins(await receiver.wait_for(1)) == ["acme"]
+
+
+async def test_a_missing_catalogue_is_written_at_the_same_generation(installation, receiver: Receiver, several):
+    dsns = several("acme")
+    await migrate(dsns["acme"], endpoints=True)
+    await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{other}')")
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure(shop(receiver), databases=named(dsns), endpoints=SECTION)
+    await (await installation.start()).event("database_served", database="acme")
+    assert await run(dsns["acme"], "SELECT count(*) FROM outbox.topic") == [(len(SECTION["topics"]),)]
+    assert await run(dsns["acme"], "SELECT topics FROM outbox.destination") == [(["other"],)]
