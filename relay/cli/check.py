@@ -66,26 +66,26 @@ async def _check_all(
 
     covered = await cover(context, settings, work, quiet=True)
     by_database = coverage(settings, covered.outcomes)
+    together = [*survey.findings(), *(Finding("list", "fault", each) for each in covered.faults)]
     if as_json:
         for name, found in by_database.items():
             for each in found:
                 sentence = on_database(each.sentence, name, among_all=True)
                 click.echo(output.as_json(replace(each, sentence=sentence), database=name))
     else:
-        _print(_merged(by_database), as_json=False)
-    together = [*(Finding("list", "fault", each) for each in covered.faults), *survey.findings()]
+        # The faults come last, where a terminal still shows them.
+        together = sorted([*_merged(by_database), *together], key=lambda each: _LEVELS.index(each.level))
     _print(together, as_json=as_json, keyed=True)
     code = _code(each for found in by_database.values() for each in found)
     return replace(covered, faults=()).conclude() or (MISSED if covered.faults else code)
 
 
 def _merged(by_database: Mapping[str, Sequence[Finding]]) -> list[Finding]:
-    """Each finding once, with its databases. The faults come last, where a terminal still shows them."""
-    merged = [
+    """Each finding once, with its databases."""
+    return [
         Finding(f"{each.subject} ({some_of(names)})", each.level, on_databases(each.sentence, names))
         for each, names in shared(by_database).items()
     ]
-    return sorted(merged, key=lambda each: _LEVELS.index(each.level))
 
 
 def _print(findings: Sequence[Finding], *, as_json: bool, keyed: bool = False) -> int:

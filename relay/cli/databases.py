@@ -7,20 +7,18 @@ from typing import Generic, TypeVar
 
 import click
 
-from relay.cli.runner import load_settings
+from relay.cli.runner import CHOSEN, load_settings
 from relay.cli.voice import SUBJECT, Subject, remark
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
 from relay.errors import NotFoundError, UnknownDestinationError
 from relay.operator.databases import Directory
 from relay.operator.fan_out import AT_ONCE, Done, Duplicate, FanOut, Missed, Outcome
-from relay.text.commands import on_database, on_databases
+from relay.text.commands import on_databases
 from relay.text.counts import counted, some_of
 
 T = TypeVar("T")
 
-#: The key of `click.Context.meta` that has the value of --database.
-CHOSEN = "relay.database"
 #: The exit code of a command that has not reached all databases.
 MISSED = 7
 _PROGRESS_S = 5.0
@@ -102,7 +100,7 @@ async def work_on_all(
 
 
 async def read_all(context: click.Context, settings: Settings, read: Callable[[Settings], Awaitable[T]]) -> Covered[T]:
-    """Runs `read` on each database. A remark that several of them cause is printed once."""
+    """Runs `read` on each database. A remark or an error that several of them cause is printed once."""
     if not covers_all(context, settings):
         return await cover(context, settings, read)
     remarks: dict[str, list[str]] = {}
@@ -111,8 +109,9 @@ async def read_all(context: click.Context, settings: Settings, read: Callable[[S
         SUBJECT.set(Subject(own.database.name, among_all=True, held=remarks.setdefault(own.database.name, [])))
         return await read(own)
 
-    covered = await cover(context, settings, quietly)
-    remark_once({name: remarks[name] for name in covered.results}, several=True)
+    covered = await cover(context, settings, quietly, quiet=True)
+    told = {name: remarks[name] if isinstance(each, Done) else _why(each) for name, each in covered.outcomes.items()}
+    remark_once(told, several=True)
     return covered
 
 
@@ -174,12 +173,15 @@ def _is_absent(outcome: Outcome[T]) -> bool:
     return isinstance(outcome, Missed) and isinstance(outcome.error, _ABSENT)
 
 
-def _tell(name: str, outcome: Outcome[T]) -> None:
+def _why(outcome: Outcome[T]) -> list[str]:
+    """Why the work was not done."""
     if isinstance(outcome, Duplicate):
-        remark(f"{name}: {outcome.sentence}")
-    elif isinstance(outcome, Missed) and not _is_absent(outcome):
-        for line in str(outcome.error).splitlines():
-            remark(f"{name}: {on_database(line, name, among_all=True)}")
+        return [outcome.sentence]
+    return str(outcome.error).splitlines() if isinstance(outcome, Missed) and not _is_absent(outcome) else []
+
+
+def _tell(name: str, outcome: Outcome[T]) -> None:
+    remark_once({name: _why(outcome)}, several=True)
 
 
 async def _with_progress(fan_out: FanOut[T]) -> dict[str, Outcome[T]]:

@@ -2,7 +2,6 @@
 
 import functools
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 import click
@@ -24,7 +23,6 @@ from relay.cli.options import (
     tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
-from relay.cli.voice import addressed
 from relay.config import Settings
 from relay.model.discard import REVOCABLE_REASONS
 from relay.operator.dead_letters import DeadLetters
@@ -91,7 +89,6 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await DeadLetters(database, actor=actor()).show(job_id, budgets=budgets)
-    shown = replace(shown, why=addressed(shown.why))
     click.echo(output.as_json(shown) if as_json else dead_letter_text(shown))
 
 

@@ -28,8 +28,8 @@ async def disarm_copy(
     registry. This cannot be undone. The audit log stays. Run it as the owner of the tables, before anything else uses
     the copy, and then run `relay sync`.
 
-    DATABASE must be the name of the database that the configuration leads to. Exits with 5 and changes nothing if it is
-    not, if replicas run on the database, or if others are connected to it.
+    DATABASE must be PostgreSQL's name of the database that the configuration or --database leads to. Exits with 5 and
+    changes nothing if it is not, if replicas run on the database, or if others are connected to it.
 
     \b
     Example: relay --config staging.yaml disarm-copy shop_staging --dry-run

@@ -2,7 +2,6 @@
 
 import functools
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any
 
 import click
@@ -10,7 +9,7 @@ import click
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
 from relay.cli.databases import one_database
-from relay.cli.job_output import job_text, jobs_text
+from relay.cli.job_output import addressed_job, job_text, jobs_text
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
@@ -25,7 +24,7 @@ from relay.cli.options import (
     tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
-from relay.cli.voice import SUBJECT, addressed
+from relay.cli.voice import SUBJECT
 from relay.config import Settings
 from relay.model.discard import ALL_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
@@ -70,7 +69,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     budgets = settings.budgets()
     async with open_database(settings) as database:
         shown = await Jobs(database, actor=actor()).show(id_or_key, by_key=by_key, budgets=budgets, content=content)
-    shown = [replace(each, why=addressed(each.why)) for each in shown]
+    shown = [addressed_job(each) for each in shown]
     click.echo("\n\n".join(map(job_text, shown)) if not as_json else "\n".join(map(output.as_json, shown)))
 
 

@@ -1,10 +1,12 @@
 """Formats jobs, dead letters and attempts for people."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import click
 
 from relay.cli.output import capped, table
+from relay.cli.voice import addressed
 from relay.model.endpoint import EndpointLabel, is_endpoint
 from relay.model.job_state import FailedAttempt, JobState
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
@@ -20,6 +22,13 @@ from relay.text.times import instant
 
 # A tenant writes the description of its endpoint, and a long one would push every other column aside.
 _LONGEST_DESCRIPTION = 40
+
+
+def addressed_job(shown: JobDetails) -> JobDetails:
+    """Returns the job with --database in the command that its reason suggests."""
+    why = addressed(shown.why)
+    timeline = [replace(each, event=why) if each.event == shown.why else each for each in shown.timeline]
+    return replace(shown, why=why, timeline=timeline)
 
 
 def job_text(shown: JobDetails) -> str:

@@ -45,7 +45,7 @@ async def status(context: click.Context, *, destination: str | None, as_json: bo
     The last column says what keeps replicas from sending: a pause, an open circuit breaker, a Retry-After.
 
     Of several databases, show the first 20, those with trouble first, and the sums for each destination. --json prints
-    a line for every database, with the keys database, answered and troubles added.
+    a line for every database, with the keys database, troubles and error added.
 
     \b
     Example: relay status --json | jq '.destinations[] | {name, due, oldest_due_age_s}'

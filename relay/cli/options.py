@@ -8,13 +8,12 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from relay.cli.databases import CHOSEN
-from relay.cli.runner import actor
-from relay.cli.voice import SUBJECT, Subject
+from relay.cli.runner import CHOSEN, actor
 from relay.config import Settings, load
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID
 from relay.model.discard import DiscardReason
+from relay.rules.database_list import NAME
 from relay.text.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
@@ -66,9 +65,12 @@ def _completions(names: Callable[[Settings], Iterable[str]]) -> Callable[..., li
 
 
 def _choose_database(context: click.Context, parameter: click.Parameter, name: str | None) -> None:
-    if name is not None:
-        context.meta[CHOSEN] = not_blank(context, parameter, name)
-        SUBJECT.set(Subject(name))
+    if name is None:
+        return
+    if not NAME.fullmatch(name):
+        # The value is not repeated: it may be a connection string with its password.
+        raise click.BadParameter("expected a name from the section databases, such as north", context, parameter)
+    context.meta[CHOSEN] = name
 
 
 complete_destination = _completions(lambda settings: settings.destinations)

@@ -4,9 +4,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 
 from relay.cli.output import json_line, table
+from relay.errors import SchemaError
 from relay.operator.fan_out import Done, Duplicate, Outcome
 from relay.operator.status import DestinationStatus, Status
 from relay.rules import census
+from relay.text.commands import on_database
 from relay.text.counts import counted, some_of
 from relay.text.escaping import escaped
 from relay.text.times import duration
@@ -20,11 +22,12 @@ _COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S")
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """One database, and what needs attention there, the worst first. It has no `status` if it was not read."""
+    """One database, and what needs attention there, the worst first. Without a `status`, `error` says why."""
 
     database: str
     troubles: list[str]
-    status: Status | None
+    status: Status | None = None
+    error: str | None = None
 
     @property
     def rank(self) -> tuple[bool, ...]:
@@ -41,8 +44,10 @@ def _seen(name: str, outcome: Outcome[Status]) -> Seen:
     if isinstance(outcome, Done):
         return Seen(name, _troubles(outcome.result), outcome.result)
     if isinstance(outcome, Duplicate):
-        return Seen(name, [f"the same database as {outcome.of}"], None)
-    return Seen(name, ["did not answer" if outcome.unreachable else "cannot be read"], None)
+        return Seen(name, [f"the same database as {outcome.of}"], error=outcome.sentence)
+    unusable = "its schema is not this version's" if isinstance(outcome.error, SchemaError) else "cannot be read"
+    error = on_database(str(outcome.error), name)
+    return Seen(name, ["did not answer" if outcome.unreachable else unusable], error=error)
 
 
 def _troubles(status: Status) -> list[str]:
@@ -63,8 +68,8 @@ def _troubles(status: Status) -> list[str]:
 
 
 def seen_json(each: Seen) -> str:
-    """The line of a database that has answered has all keys of a single database's status."""
-    own = {"database": each.database, "answered": each.status is not None, "troubles": each.troubles}
+    """The line of a database without an error also has all keys of a single database's status."""
+    own = {"database": each.database, "troubles": each.troubles, "error": each.error}
     return json_line(own | (asdict(each.status) if each.status else {}))
 
 

@@ -16,7 +16,7 @@ from typing import Any, Concatenate, NoReturn, ParamSpec
 import click
 
 from relay.cli import event_loop
-from relay.cli.voice import remark
+from relay.cli.voice import about, remark
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
@@ -25,6 +25,8 @@ from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
 
 P = ParamSpec("P")
+#: The key of `click.Context.meta` that has the value of --database.
+CHOSEN = "relay.database"
 # Enough for any command; a replica needs one more for each request in flight.
 _FEWEST_FILES = 32
 AsyncCommand = Callable[Concatenate[click.Context, P], Coroutine[Any, Any, int | None]]
@@ -59,12 +61,13 @@ def _command(
             fail(RelayError(f"this process may open only {files} files: allow more, such as `ulimit -n 1024`"))
         # Without a handler, Python would print what libraries log. `relay run` configures its own log.
         logging.getLogger().addHandler(logging.NullHandler())
-        try:
-            unblock_signals()
-            with traced_to(kwargs.items):
-                sys.exit(event_loop.run(function(context, *args, **kwargs)) or 0)
-        except (RelayError, *ERRORS) as error:
-            fail(explained(error))
+        with about(context.meta.get(CHOSEN, "")):
+            try:
+                unblock_signals()
+                with traced_to(kwargs.items):
+                    sys.exit(event_loop.run(function(context, *args, **kwargs)) or 0)
+            except (RelayError, *ERRORS) as error:
+                fail(explained(error))
 
     return command
 

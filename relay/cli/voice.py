@@ -1,6 +1,8 @@
 """Prints sentences, and knows which of several databases they are about."""
 
+import contextlib
 import contextvars
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import click
@@ -23,6 +25,16 @@ class Subject:
 
 _NO_SUBJECT = Subject()
 SUBJECT = contextvars.ContextVar("subject", default=_NO_SUBJECT)
+
+
+@contextlib.contextmanager
+def about(database: str) -> Iterator[None]:
+    """Makes the database that --database has chosen the subject, also of the tasks that start inside the context."""
+    token = SUBJECT.set(Subject(database))
+    try:
+        yield
+    finally:
+        SUBJECT.reset(token)
 
 
 def addressed(sentence: str) -> str:

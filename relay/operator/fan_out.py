@@ -20,7 +20,7 @@ _LAPSE_S = 1.0
 # How long a database that has answered waits for those before it, of which one may be the same database.
 _PRECEDENCE_S = 3.0
 # A migration may take hours, so work has no time limit. It is given up after this many silent probes in a row.
-_SILENT_PROBES = 2
+_SILENT_PROBES = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ class FanOut(Generic[T]):
             except OutputError:
                 raise
             except (RelayError, *ERRORS) as error:
-                failure = explained(error)
+                failure = _explained(error)
         if isinstance(failure, DatabaseUnavailableError) and not isinstance(failure, UnreachableError):
             # Such an error may also be a missing privilege or a lock.
             failure = await _absence(section) or failure
@@ -135,6 +135,14 @@ class FanOut(Generic[T]):
         self._outcomes[name] = outcome
         if self._ended is not None:
             self._ended(name, outcome)
+
+
+def _explained(error: Exception) -> RelayError:
+    """Also for an error that the relay does not expect, such as that of a user's trigger: it must stop no others."""
+    try:
+        return explained(error)
+    except ERRORS:
+        return RelayError(f"the database reports an error: {' '.join(str(error).split())}")
 
 
 async def _probe(section: DatabaseSection) -> str:

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 MOST_ROWS = 10_000
 #: One name or address. libpq would read a comma as a second host, and a leading / or @ as a socket.
 HOST = re.compile(r"[A-Za-z0-9_:][A-Za-z0-9_.:-]{0,252}")
+#: The name of a database.
+NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 
-_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _ADDRESS = ("host", "port", "dbname")
 # PostgreSQL would cut a longer name, and so open another database.
 _DBNAME_BYTES = 63
@@ -58,7 +59,7 @@ def checked(rows: Sequence[Mapping[str, object]], *, hosts: Sequence[str], named
     for row in rows:
         name = "" if row["name"] is None else str(row["name"])
         address = {key: str(row[key]) for key in _ADDRESS if row.get(key) is not None}
-        if not _NAME.fullmatch(name):
+        if not NAME.fullmatch(name):
             advice = "use 1 to 63 of a-z 0-9 _ -, beginning with a letter or digit"
             faults[name] = f"{_shown(name)} is no name for a database; {advice}"
         elif counts[name] > 1:

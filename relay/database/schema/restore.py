@@ -1,8 +1,9 @@
 """Completes a partial restore: a schema without the rows of outbox.migration, or without its roles and grants."""
 
+import contextlib
 from collections.abc import Callable, Sequence
 
-from psycopg import AsyncConnection, sql
+from psycopg import AsyncConnection, errors, sql
 
 from relay.database.schema.diff import Difference, differences
 from relay.database.schema.migration import Migration
@@ -34,7 +35,9 @@ async def restore_grants(connection: AsyncConnection, tell: Callable[[str], None
     """Creates the missing roles and grants of this version's schema. Returns whether any were missing."""
     found = await preflight(connection)
     for role in found.missing_roles:
-        await connection.execute(sql.SQL("CREATE ROLE {} NOLOGIN").format(sql.Identifier(role)))
+        # Another database of this server may be migrated at this moment.
+        with contextlib.suppress(errors.DuplicateObject, errors.UniqueViolation):
+            await connection.execute(sql.SQL("CREATE ROLE {} NOLOGIN").format(sql.Identifier(role)))
     if found.missing_roles:
         tell(f"created the roles {', '.join(found.missing_roles)}")
     if not any(_is_missing_grant(each) for each in await _differences(connection)):

@@ -3,7 +3,7 @@
 import contextlib
 import json
 import socket
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -11,12 +11,18 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from tests.conftest import EMPTY
 from tests.integration.cli.conftest import CONFIGURATION, SECRETS, Relay, Result
-
-Several = Callable[..., dict[str, str]]
+from tests.support.endpoints import KEY, SECTION
+from tests.support.postgres import Postgres
 
 #: No server listens in this folder.
 AWAY = "host=/nonexistent-folder dbname=away password=hunter2-away"
+#: Keeps the fixture `replica` alive however long a test takes.
+STAY_ALIVE = "UPDATE outbox.replica SET seen_at = now() + interval '1 h'"
+_DIE = """
+UPDATE outbox.job SET status = 'dead', holds_lane = false, claims = 1, attempts = 1, finished_at = now() WHERE id = %s
+"""
 
 
 class Shards:
@@ -35,6 +41,11 @@ class Shards:
             section["listed"] = {"dsn": self._secret(listed[0]), "query": listed[1]}
         self.file.write_text(f"{CONFIGURATION}{more}\ndatabase: {json.dumps(common)}\ndatabases: {json.dumps(section)}")
 
+    def configure_endpoints(self, named: Mapping[str, str]) -> None:
+        """Like `configure`, with the section `endpoints`."""
+        self.variables["ENDPOINT_KEY"] = KEY
+        self.configure(named, more=f"endpoints: {json.dumps({**SECTION, 'deadline_s': 5})}")
+
     async def __call__(self, *arguments: str) -> Result:
         return await self._run_relay(*arguments, RELAY_CONFIG=str(self.file), **SECRETS, **self.variables)
 
@@ -49,6 +60,20 @@ def shards(run_relay: Relay, configured: Path) -> Shards:
     return Shards(run_relay, configured)
 
 
+@pytest.fixture(scope="module")
+def _second(postgres: Postgres, template: str) -> Iterator[str]:
+    """Shared by the tests of a file, since a database takes long to create and to remove."""
+    yield postgres.create_database("second", template=template)
+    query(postgres.dsn(), "DROP DATABASE second WITH (FORCE)")
+
+
+@pytest.fixture
+def dsns(database: str, _second: str) -> dict[str, str]:
+    """Two migrated databases without rows; north is `database`."""
+    query(_second, EMPTY.decode())
+    return {"north": database, "south": _second}
+
+
 def query(dsn: str, statement: str, *parameters: object) -> list[tuple[Any, ...]]:
     """Runs a statement, and returns its rows if it has any."""
     with psycopg.connect(dsn, autocommit=True) as connection:
@@ -61,8 +86,7 @@ def add_job(dsn: str, *, dead: bool = False, key: str | None = None) -> int:
     insert = "INSERT INTO outbox.job (destination, topic, idempotency_key, payload) VALUES ('billing', 'a', %s, '{}')"
     [(job_id,)] = query(dsn, f"{insert} RETURNING id", key)
     if dead:
-        died = "UPDATE outbox.job SET status = 'dead', claims = 1, attempts = 1, finished_at = now()"
-        query(dsn, f"{died} WHERE id = %s", job_id)
+        query(dsn, _DIE, job_id)
     return int(job_id)
 
 

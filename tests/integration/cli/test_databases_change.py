@@ -1,16 +1,21 @@
 """The commands that change all of several databases."""
 
-from tests.integration.cli.several import AWAY, Several, Shards, dbname, query, shards
+import pytest
+from psycopg.conninfo import make_conninfo
 
-__all__ = ["shards"]  # a fixture
+from tests.integration.cli.several import AWAY, Shards, _second, dbname, dsns, query, shards, silent_server
+
+__all__ = ["_second", "dsns", "shards"]  # fixtures
 
 REGISTERED = "SELECT name FROM outbox.destination WHERE retired_at IS NULL ORDER BY name"
+PAUSED = "SELECT name FROM outbox.destination WHERE paused_why IS NOT NULL"
+BOTH = [("billing",), ("search",)]
 
 
 async def test_migrate_continues_past_a_missed_database_and_can_be_run_again(
-    shards: Shards, several: Several, new_database: str
+    shards: Shards, dsns: dict[str, str], new_database: str
 ) -> None:
-    named = {"north": new_database, **several("south")}
+    named = {"north": new_database, "south": dsns["south"]}
     shards.configure(named)
     behind = await shards("migrate", "--check")
     assert behind.code == 1
@@ -26,11 +31,104 @@ async def test_migrate_continues_past_a_missed_database_and_can_be_run_again(
     assert (await shards("migrate", "--check")).code == 0
 
 
-async def test_sync_registers_in_each_named_and_listed_database(shards: Shards, several: Several) -> None:
-    dsns = several("north", "south")
+async def test_sync_registers_in_each_named_and_listed_database(shards: Shards, dsns: dict[str, str]) -> None:
     listed = f"SELECT 'south' AS name, '{dbname(dsns['south'])}' AS dbname"
     shards.configure({"north": dsns["north"]}, listed=(dsns["north"], listed))
     result = await shards("sync", "--json")
     assert result.code == 0
     assert {each["database"]: each["registered"] for each in result.lines} == {n: ["billing", "search"] for n in dsns}
-    assert [query(dsn, REGISTERED) for dsn in dsns.values()] == [[("billing",), ("search",)]] * 2
+    assert [query(dsn, REGISTERED) for dsn in dsns.values()] == [BOTH, BOTH]
+
+
+@pytest.mark.parametrize("verb", ["migrate", "sync"])
+async def test_unreachable_and_silent_databases_can_be_skipped(shards: Shards, verb: str) -> None:
+    with silent_server() as silent:
+        shards.configure({"away": AWAY, "silent": silent}, connect_timeout_s=0.3)
+        result = await shards(verb, "--skip-unreachable")
+    assert result.code == 0
+    assert "did not answer within 0.3 s" in result.err
+    assert "skipped 2 of 2 databases: away, silent;" in result.err
+
+
+@pytest.mark.parametrize("wrong", [{"dbname": "dropped"}, {"user": "nobody"}])
+async def test_a_server_that_refuses_is_not_skipped(shards: Shards, database: str, wrong: dict[str, str]) -> None:
+    shards.configure({"away": AWAY, "wrong": make_conninfo(database, **wrong), "north": database})
+    result = await shards("sync", "--skip-unreachable")
+    assert result.code == 7
+    assert "skipped 1 of 3 databases: away;" in result.err
+    assert "missed 1 of 3 databases: wrong;" in result.err
+    assert query(database, REGISTERED) == BOTH
+
+
+@pytest.mark.parametrize(
+    ("listed", "cause"),
+    [
+        ("SELECT name, dbname FROM nowhere", 'the list cannot be read: relation "nowhere" does not exist'),
+        ("SELECT 'south' AS name", "the query returns none of the columns host, port and dbname"),
+        ("SELECT 'South!' AS name, 'a' AS dbname", "'South!' is no name for a database"),
+        ("SELECT 'south' AS name, 'a' AS dbname FROM generate_series(1, 2)", "south is in 2 rows"),
+        ("SELECT 'south' AS name, 'db.invalid' AS host", "south has the host db.invalid, which"),
+        ("SELECT 'south' AS name, 'password=hunter2' AS dbname", "south has the dbname (not shown"),
+        ("SELECT 's' || n AS name, 'a' AS dbname FROM generate_series(1, 100000) n", "the query returns more than"),
+    ],
+)
+async def test_a_fault_of_the_list_counts_as_missed(shards: Shards, database: str, listed: str, cause: str) -> None:
+    shards.configure({"north": database}, listed=(database, listed))
+    result = await shards("sync", "--skip-unreachable")
+    assert result.code == 7
+    assert f"relay: databases.listed: {cause}" in result.err
+    assert query(database, REGISTERED) == BOTH
+
+
+async def test_an_error_of_a_users_trigger_stops_no_other_database(shards: Shards, dsns: dict[str, str]) -> None:
+    query(
+        dsns["north"],
+        "CREATE FUNCTION frozen() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'frozen'; END $$;"
+        "CREATE TRIGGER frozen BEFORE INSERT ON outbox.destination EXECUTE FUNCTION frozen()",
+    )
+    shards.configure(dsns)
+    result = await shards("sync")
+    query(dsns["north"], "DROP FUNCTION frozen CASCADE")
+    assert result.code == 7
+    assert "relay: north: the database reports an error: frozen" in result.err
+    assert query(dsns["south"], REGISTERED) == BOTH
+
+
+async def test_a_database_with_two_names_is_changed_under_the_first(shards: Shards, database: str) -> None:
+    shards.configure({"north": database, "alias": database})
+    result = await shards("sync", "--json")
+    assert (result.code, result.json["database"]) == (0, "north")
+    assert "relay: alias: the same database as north" in result.err
+
+
+async def test_a_destination_is_retired_where_it_was_registered(shards: Shards, dsns: dict[str, str]) -> None:
+    query(dsns["north"], "INSERT INTO outbox.destination (name, topics) VALUES ('old', '{a}')")
+    shards.configure(dsns)
+    result = await shards("sync", "--retire", "old", "--json")
+    assert result.code == 0
+    assert {each["database"]: each["retired"] for each in result.lines} == {"north": ["old"], "south": []}
+    misspelt = await shards("sync", "--retire", "odl")
+    assert misspelt.code == 5
+    assert "odl: not retired" in misspelt.err
+
+
+async def test_pause_and_resume_cover_all_databases_or_the_chosen_one(shards: Shards, dsns: dict[str, str]) -> None:
+    shards.configure(dsns)
+    everywhere = await shards("pause", "billing")
+    assert sorted(everywhere.out.splitlines()) == [
+        f"{name}: billing is paused; `relay resume billing` resumes deliveries" for name in dsns
+    ]
+    assert (await shards("resume", "billing", "--database", "south")).out == "billing is resumed\n"
+    assert [query(dsn, PAUSED) for dsn in dsns.values()] == [[("billing",)], []]
+    assert "`relay resume search --database south`" in (await shards("pause", "search", "--database", "south")).out
+    assert (await shards("resume", "billing")).code == 0
+    assert [query(dsn, PAUSED) for dsn in dsns.values()] == [[], [("search",)]]
+    misspelt = await shards("pause", "biling")
+    assert (misspelt.code, misspelt.err) == (5, "relay: there is no destination biling; did you mean billing?\n")
+
+
+async def test_rekey_covers_all_databases(shards: Shards, dsns: dict[str, str]) -> None:
+    shards.configure_endpoints(dsns)
+    result = await shards("endpoint", "rekey", "--json")
+    assert result.code == 0
+    assert sorted(each["database"] for each in result.lines) == ["north", "south"]

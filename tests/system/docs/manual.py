@@ -19,6 +19,7 @@ This page is generated from the parser by `make generate`.
 
 Results go to standard output, errors to standard error. `--json` prints one JSON object per line, with durations in
 seconds. Output is coloured only on a terminal, and only if `NO_COLOR` is not set.
+[Commands on several databases](../operate/databases.md) says which commands need `--database`.
 
 ## Exit codes
 
@@ -27,7 +28,7 @@ seconds. Output is coloured only on a terminal, and only if `NO_COLOR` is not se
 _COMPLETION = """
 ## Completion
 
-To complete commands, options and the names of configured destinations, add one of these lines:
+To complete commands, options and the names of configured destinations and named databases, add one of these lines:
 
 ```sh
 eval "$(_RELAY_COMPLETE=bash_source relay)"           # in ~/.bashrc

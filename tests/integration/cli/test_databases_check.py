@@ -1,0 +1,65 @@
+"""`relay check` with several databases."""
+
+import pytest
+
+from tests.integration.cli.conftest import Result
+from tests.integration.cli.several import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
+
+__all__ = ["_second", "dsns", "shards"]  # fixtures
+
+
+def found(result: Result, subject: str) -> list[tuple[str | None, str, str]]:
+    return [(each["database"], each["level"], each["sentence"]) for each in result.lines if each["subject"] == subject]
+
+
+@pytest.mark.usefixtures("replica")
+async def test_the_configuration_is_checked_once_and_each_database(
+    shards: Shards, dsns: dict[str, str], database: str, new_database: str
+) -> None:
+    query(database, STAY_ALIVE)
+    shards.configure({"north": database, "alias": database, "new": new_database, "south": dsns["south"]})
+    result = await shards("check", "--json")
+    assert result.code == 1
+    assert [each[:2] for each in found(result, "configuration")] == [(None, "ok")]
+    assert ("new", "fault", "the database has no outbox schema; run `relay migrate --database new`") in found(
+        result, "schema"
+    )
+    [(name, _, duplicate)] = [each for each in found(result, "database") if each[1] != "ok"]
+    assert (name, duplicate.split(",")[0]) == ("alias", "the same database as north")
+    assert [(name, text.split(",")[0]) for name, _, text in found(result, "served")] == [
+        ("south", "no replica serves this database")
+    ]
+
+
+async def test_equal_findings_share_a_line_and_faults_come_last(shards: Shards, dsns: dict[str, str]) -> None:
+    shards.configure({"away": AWAY, **dsns}, listed=(dsns["north"], "SELECT 'B' AS name, 'b' AS dbname"))
+    result = await shards("check")
+    lines = result.out.splitlines()
+    assert result.code == 7
+    assert "ok      database (north, south): reachable" in lines
+    assert lines[-2].startswith("fault   database (away): the database at /nonexistent-folder:5432 cannot be reached")
+    assert lines[-1].startswith("fault   list: databases.listed: 'B' is no name for a database")
+
+
+async def test_a_server_must_allow_the_connections_to_all_its_databases(shards: Shards, dsns: dict[str, str]) -> None:
+    shards.configure(dsns)
+    [(_, level, sentence)] = found(await shards("check", "--json"), "server")
+    assert level == "ok"
+    assert "up to 10 are for 1 replica with 5 to each of 2 databases" in sentence
+    shards.configure(dsns, pool_size=100)
+    [(_, level, sentence)] = found(await shards("check", "--json"), "server")
+    assert level == "warning"
+    assert "up to 202" in sentence
+
+
+async def test_only_equal_keys_in_two_databases_ask_for_a_key_suffix(shards: Shards, dsns: dict[str, str]) -> None:
+    shards.configure(dsns)
+    add_job(dsns["north"], key="order-42-paid")
+    add_job(dsns["south"], key="order-43-paid")
+    assert found(await shards("check", "--json"), "keys") == []
+    add_job(dsns["south"], key="order-42-paid")
+    [(_, level, sentence)] = found(await shards("check", "--json"), "keys")
+    assert level == "warning"
+    assert "north and south both have a job for billing with the idempotency key order-42-paid" in sentence
+    shards.file.write_text(shards.file.read_text().replace("retry:", 'key_suffix: "{database}"\n    retry:'))
+    assert found(await shards("check", "--json"), "keys") == []

@@ -1,0 +1,96 @@
+"""The option --database."""
+
+import click
+import pytest
+
+from relay.cli.main import main
+from tests.integration.cli.conftest import Relay
+from tests.integration.cli.several import AWAY, Shards, _second, add_job, dbname, dsns, query, shards
+from tests.integration.cli.test_manual import commands
+
+__all__ = ["_second", "dsns", "shards"]  # fixtures
+
+ENDPOINT = "ep.3f9c0a51d2e47b8816aa"
+
+
+def test_every_command_has_the_option_unless_it_serves_or_opens_no_database() -> None:
+    every: dict[str, click.Command] = {**commands(main), "relay replay": main.commands["replay"]}
+    without = [path for path, each in every.items() if not any("--database" in p.opts for p in each.params)]
+    assert sorted(without) == ["relay demo", "relay listen", "relay portal", "relay run"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "job show 1",
+        "job cancel 1",
+        "job retry --all --yes",
+        "dead show 1",
+        "dead redrive --all --dry-run",
+        "replay --destination billing --yes",
+        "replay stop 1",
+        "backfill search --from billing",
+        "route",
+        "ping billing",
+        "advance-ids",
+        "disarm-copy shop",
+        "operations --job 1",
+        f"endpoint delete {ENDPOINT}",
+    ],
+)
+async def test_a_command_that_changes_jobs_or_takes_an_id_needs_it(shards: Shards, line: str) -> None:
+    shards.configure({"north": AWAY})
+    result = await shards(*line.split())
+    assert result.code == 2
+    assert "this command works on one: pass --database NAME" in result.err
+
+
+async def test_only_the_chosen_database_is_changed(shards: Shards, dsns: dict[str, str]) -> None:
+    [job_id] = {add_job(dsn) for dsn in dsns.values()}
+    shards.configure({}, listed=(dsns["north"], f"SELECT 'south' AS name, '{dbname(dsns['south'])}' AS dbname"))
+    result = await shards("job", "cancel", str(job_id), "--database", "south", "--json")
+    assert (result.json["database"], result.json["id"]) == ("south", job_id)
+    assert [query(dsn, "SELECT status FROM outbox.job") for dsn in dsns.values()] == [[("pending",)], [("discarded",)]]
+
+
+async def test_a_named_database_works_while_the_list_cannot_be_read(shards: Shards, database: str) -> None:
+    shards.configure({"north": database}, listed=(AWAY, "SELECT name, dbname FROM tenants"))
+    named = await shards("status", "--database", "north")
+    assert (named.code, named.err) == (0, "")
+    listed = await shards("status", "--database", "south")
+    assert listed.code == 5
+    assert "no database has the name 'south'; databases.listed: the list cannot be read" in listed.err
+
+
+async def test_suggested_commands_name_the_database(shards: Shards, database: str, new_database: str) -> None:
+    shards.configure({"north": database, "south": new_database})
+    job_id = add_job(database)
+    refused = await shards("dead", "show", str(job_id), "--database", "north")
+    assert f"see `relay job show {job_id} --database north`" in refused.err
+    query(database, "INSERT INTO outbox.job (topic, payload) VALUES ('unwanted', '{}')")
+    unrouted = (await shards("job", "show", str(job_id + 1), "--database", "north")).out
+    assert unrouted.count("`relay route --database north`") == unrouted.count("`relay route") > 0
+    unmigrated = await shards("job", "list", "--database", "south")
+    assert unmigrated.code == 4
+    assert "run `relay migrate --database south`" in unmigrated.err
+
+
+async def test_a_single_database_refuses_it(relay: Relay) -> None:
+    result = await relay("status", "--database", "north")
+    assert result.code == 2
+    assert "this configuration has only database.dsn; leave it out" in result.err
+
+
+@pytest.mark.parametrize("value", ["", "postgresql://relay:hunter2@db/shop"])
+async def test_a_value_that_is_no_name_is_refused_and_not_repeated(shards: Shards, value: str) -> None:
+    shards.configure({"north": AWAY})
+    result = await shards("pause", "billing", "--database", value)
+    assert result.code == 2
+    assert "expected a name from the section databases" in result.err
+
+
+async def test_the_shell_completes_named_databases(shards: Shards) -> None:
+    shards.configure({"north": AWAY, "south": AWAY})
+    typed = {"COMP_WORDS": "relay route --database s", "COMP_CWORD": "3"}
+    shards.variables |= {"_RELAY_COMPLETE": "bash_complete", **typed}
+    assert (await shards()).out.split() == ["plain,south"]

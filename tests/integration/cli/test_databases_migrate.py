@@ -1,0 +1,75 @@
+"""`relay migrate` on several databases of one server, and on one that falls silent."""
+
+import asyncio
+import contextlib
+
+import psycopg
+from psycopg.conninfo import make_conninfo
+
+from relay.local.sandbox import Sandbox
+from tests.conftest import MAJOR, OPTIONS
+from tests.integration.cli.conftest import Result, until
+from tests.integration.cli.several import Shards, query, shards
+from tests.support.majors import binaries
+from tests.support.postgres import Postgres
+from tests.support.tcp_proxy import TcpProxy
+
+__all__ = ["shards"]  # a fixture
+
+WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'"
+
+
+async def migrate_together(shards: Shards, server: str) -> Result:
+    """Creates the first role in a third session, so that a migration finds it missing and then taken."""
+
+    async def waits() -> bool:
+        return migrating.done() or await asyncio.to_thread(query, server, WAITING) != [(0,)]
+
+    async with await psycopg.AsyncConnection.connect(server) as other:
+        await other.execute("CREATE ROLE outbox_producer")
+        migrating = asyncio.create_task(shards("migrate"))
+        await until(waits, 90)
+    return await migrating
+
+
+async def test_databases_of_one_server_create_the_same_roles_at_once(shards: Shards) -> None:
+    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
+        dsns = {name: postgres.create_database(name) for name in ("north", "south")}
+        shards.configure_endpoints(dsns)
+        first = await migrate_together(shards, postgres.dsn())
+        assert first.code == 0, first.err
+
+        # As after a restore of both on a new server.
+        for dsn in dsns.values():
+            query(dsn, "DROP OWNED BY outbox_producer")
+        query(postgres.dsn(), "DROP ROLE outbox_producer")
+        restored = await migrate_together(shards, postgres.dsn())
+        assert restored.code == 0, restored.err
+        assert restored.out.count("restored the grants") == 2
+
+
+class Freezing(TcpProxy):
+    """Forwards nothing more, on any connection, once a migration asks for its lock."""
+
+    frozen = False
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        answers, requests = await asyncio.open_connection("127.0.0.1", self.to)
+        await asyncio.gather(self._forward(reader, requests), self._forward(answers, writer))
+
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            while data := await reader.read(65_536):
+                self.frozen |= b"pg_try_advisory_xact_lock" in data
+                if not self.frozen:
+                    writer.write(data)
+
+
+async def test_a_migration_is_given_up_when_its_server_falls_silent(
+    shards: Shards, postgres: Postgres, new_database: str
+) -> None:
+    async with Freezing(postgres.port) as proxy:
+        shards.configure({"north": make_conninfo(new_database, port=proxy.port)}, connect_timeout_s=0.5)
+        result = await shards("migrate")
+    assert result.code == 7
+    assert "did not answer within 0.5 s" in result.err
