@@ -7,7 +7,6 @@ from functools import partial
 
 from starlette.routing import BaseRoute
 
-from relay.operator.pools import Pools
 from relay.runtime.replica import Replica
 from relay.runtime.startup import open_pool
 from relay.telemetry import event, prometheus
@@ -56,9 +55,14 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     async with local.recording(), contextlib.AsyncExitStack() as stack:
         served: AdminService | Services
         if settings.databases.is_present:
-            pools = Pools(process.directory, partial(pool, stays_connected=False))
-            await stack.enter_async_context(pools.opened())
-            served = Services(pools, service, process.locked_by, has_endpoints=process.endpoint_policy is not None)
+            served = Services(
+                process.directory,
+                partial(pool, stays_connected=False),
+                service,
+                replica=process.locked_by,
+                has_endpoints=process.endpoint_policy is not None,
+            )
+            await stack.enter_async_context(served.opened())
         else:
             served = service(await stack.enter_async_context(pool(settings.database)))
         yield routes(served, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)

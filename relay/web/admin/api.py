@@ -19,7 +19,7 @@ from relay.text.json_text import write_json
 from relay.web.admin import deprecated
 from relay.web.admin.access import actor
 from relay.web.admin.current import InDatabase
-from relay.web.admin.databases.paths import PARAMETER
+from relay.web.admin.database_paths import PARAMETER
 from relay.web.admin.guard import ApiHandler, Guard, body
 from relay.web.admin.openapi import document, outline
 from relay.web.admin.params import (

@@ -13,7 +13,8 @@ from starlette.routing import BaseRoute, Mount, Route
 from relay.model.destination import Role
 from relay.web.admin import api, changes, destinations, login, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
-from relay.web.admin.databases.paths import named
+from relay.web.admin.database_paths import named
+from relay.web.admin.databases import pages as databases
 from relay.web.admin.databases.services import Services
 from relay.web.admin.endpoints import api as endpoints_api
 from relay.web.admin.endpoints import pages as endpoint_pages
@@ -35,7 +36,8 @@ def mount(
 ) -> Mount:
     """Returns everything below `base`, for one database or for several. `tokens` has at least one token, by role."""
     access = Access(tokens)
-    templating = Templating(access, served.replica, base, has_endpoints=served.has_endpoints)
+    several = isinstance(served, Services)
+    templating = Templating(access, served.replica, base, has_endpoints=served.has_endpoints, several=several)
     guesses = Guesses()
     guard = Guard(access, templating.explain, guesses, sign_on, base)
     api_guard = Guard(access, api.explain, guesses, sign_on, base)
@@ -50,12 +52,12 @@ def mount(
     api_routes, page_routes = _api_routes(api_guard.choosing(choose)), _page_routes(guard.choosing(choose), templating)
     if isinstance(served, Services):
         # The paths without a database stay, to answer with the right form.
-        api_routes = [*named(api_routes), *api_routes]
-        page_routes = [*named(page_routes), *page_routes]
+        api_routes = [*databases.api_routes(served, api_guard), *named(api_routes), *api_routes]
+        page_routes = [*databases.page_routes(served, guard, templating), *named(page_routes), *page_routes]
     application = Starlette(
         routes=[
             Mount("/static", static_files("relay.web.admin")),
-            Mount("/api", routes=[api.document_route(api_guard, several=isinstance(served, Services)), *api_routes]),
+            Mount("/api", routes=[api.document_route(api_guard, several=several), *api_routes]),
             *login.routes(guard, templating),
             *page_routes,
         ],

@@ -16,7 +16,7 @@ from relay.web.admin.params import duration_s
 from relay.web.admin.templating import Pages, Templating
 
 Verb = Literal["pause", "resume"]
-_REASON = "paused by an operator"
+REASON = "paused by an operator"
 
 
 def api_routes(guard: Guard) -> list[Route]:
@@ -52,7 +52,7 @@ class DestinationApi(InDatabase):
         registry = await self._service.registry(name, actor=body.actor)
         if body.dry_run:
             return ApiResponse(await registry.forecast(name, "pause"))
-        paused = await registry.pause(name, body.why or _REASON, for_s=for_s)
+        paused = await registry.pause(name, body.why or REASON, for_s=for_s)
         return ApiResponse({"destination": name, "paused": True, "changed": paused.changed})
 
     async def resume(self, request: Request, body: Body) -> Response:
@@ -87,7 +87,7 @@ class DestinationPages(Pages):
         name = request.path_params["name"]
         given = await self._guard.form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
-        await registry.pause(name, given.get("why") or _REASON, for_s=duration_s(given, "for"))
+        await registry.pause(name, given.get("why") or REASON, for_s=duration_s(given, "for"))
         return self._back(name)
 
     async def resume(self, request: Request, session: Session) -> Response:

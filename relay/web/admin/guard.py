@@ -17,9 +17,10 @@ from relay.database.connection.unstorable import Given, traced_to
 from relay.errors import InvalidFieldError, NotFoundError, RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
+from relay.text.commands import on_database
 from relay.web.admin import current
 from relay.web.admin.access import Access, Guesses, Session, SignOn, may
-from relay.web.admin.databases.paths import in_database
+from relay.web.admin.database_paths import in_database
 from relay.web.admin.query import refuse_misspelt
 from relay.web.admin.service import AdminService
 
@@ -176,7 +177,9 @@ class Guard:
             except HTTPException as refusal:
                 return self.refuse(request, refusal)
             except RelayError as error:
-                return self._explain(request, _STATUSES.get(type(error), 409), str(error))
+                return self._explain(
+                    request, _STATUSES.get(type(error), 409), on_database(str(error), current.database())
+                )
             except ERRORS as error:
                 text, subject = " ".join(str(error).split()), f"the database {current.database()}".rstrip()
                 return self._explain(request, 503, f"{subject} cannot be used: {text}")

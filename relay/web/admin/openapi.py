@@ -31,7 +31,8 @@ from relay.operator.status import Forecast
 from relay.operator.traffic import Step
 from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
-from relay.web.admin.databases.paths import PARAMETER, in_database
+from relay.web.admin.database_paths import PARAMETER, in_database
+from relay.web.admin.database_summary import DatabaseList
 from relay.web.admin.local import Minute
 from relay.web.admin.service import JobView, Overview
 
@@ -113,9 +114,11 @@ def document(*, several: bool = False) -> dict[str, Any]:
     """Returns the document for one database or `several`. The first call takes ten times as long as `outline`."""
     found = outline()
     if several:
-        found["paths"] = _of_several(found["paths"])
+        added = _read("databases.yaml")
+        found["paths"] = _of_several(found["paths"], added)
+        found["info"]["description"] += f" {added['description']}"
     _, schemas = TypeAdapter.json_schemas(
-        [(kind, "serialization", TypeAdapter(kind)) for kind in _TYPES],
+        [(kind, "serialization", TypeAdapter(kind)) for kind in (*_TYPES, *([DatabaseList] if several else []))],
         schema_generator=_Schemas,
         ref_template=_SCHEMA,
     )
@@ -140,9 +143,8 @@ def document(*, several: bool = False) -> dict[str, Any]:
     return found
 
 
-def _of_several(paths: dict[str, Any]) -> dict[str, Any]:
-    """Returns the paths of databases.yaml, and the given ones with the name of a database."""
-    added = _read("databases.yaml")
+def _of_several(paths: dict[str, Any], added: dict[str, Any]) -> dict[str, Any]:
+    """Returns the paths that databases.yaml has `added`, and the given ones with the name of a database."""
     found = {"/openapi.json": paths.pop("/openapi.json"), **added["paths"]}
     for path, item in paths.items():
         found[in_database(path, f"{{{PARAMETER}}}")] = {

@@ -33,6 +33,7 @@ from relay.operator.traffic import Step, traffic
 from relay.operator.vacuum import VacuumHolder
 from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
+from relay.text.commands import on_database
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import DUE, chosen, selection
 from relay.web.admin.tenants import Tenants
@@ -121,6 +122,11 @@ class AdminService:
         self.local = local
         self._database = database
         self._destinations = destinations
+
+    @property
+    def configured_names(self) -> list[str]:
+        """The names of the configured destinations."""
+        return list(self._destinations)
 
     async def overview(self) -> Overview:
         """Returns a snapshot of the outbox."""
@@ -233,7 +239,7 @@ class AdminService:
         [details] = await self._jobs().show(str(job_id), by_key=False, budgets=budgets, content=content)
         if not content:
             details = without_responses(details)
-        return JobView(details, found[0].behind)
+        return JobView(replace(details, why=on_database(details.why, self.name)), found[0].behind)
 
     async def change(
         self,
@@ -254,7 +260,8 @@ class AdminService:
         if verb == "erase" and not (chosen.ids and (why or dry_run)):
             raise HTTPException(400, "an erasure needs ids and a reason")
         jobs = CHANGES[verb].kind(self._database, actor=actor, max_ages_s=self._max_ages_s())
-        return await CHANGES[verb].method(jobs, chosen, why=why, dry_run=dry_run, **options)
+        report = await CHANGES[verb].method(jobs, chosen, why=why, dry_run=dry_run, **options)
+        return replace(report, reasons=[on_database(each, self.name) for each in report.reasons])
 
     async def route(self, topic: str | None, *, actor: str, dry_run: bool = False, why: str | None = None) -> Routed:
         """Routes unrouted jobs to the current subscribers of their topic, about MOST_AT_ONCE."""

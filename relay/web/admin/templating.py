@@ -12,7 +12,7 @@ from relay.rules import census
 from relay.text.counts import by_name, counted
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
-from relay.web.admin.databases.paths import in_database
+from relay.web.admin.database_paths import in_database
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.service import MOST_AT_ONCE, REACH
@@ -27,13 +27,17 @@ class Templating:
     In a template, `root` is that path, and `base` also names the request's database, if there are several.
     """
 
-    def __init__(self, access: Access, here: str, base: str, *, has_endpoints: bool = False) -> None:
+    def __init__(
+        self, access: Access, here: str, base: str, *, has_endpoints: bool = False, several: bool = False
+    ) -> None:
         self._access = access
         self._base = base
         self._templates = environment("relay.web.admin")
         self._templates.tests["endpoint"] = is_endpoint
         self._templates.globals.update(
             root=base,
+            several=several,
+            in_database=in_database,
             here=here,
             has_endpoints=has_endpoints,
             all_endpoints=ALL_ENDPOINTS,
@@ -54,6 +58,7 @@ class Templating:
         """Returns a page. Only sessions with the admin role see buttons that change something."""
         known = {
             "database": current.database(),
+            "on_database": f" --database {current.database()}" if current.database() else "",
             "base": self._base + in_database("", current.database()),
             "session": session,
             "may_change": session is not None and may(session.role, "admin"),

@@ -7,6 +7,7 @@ import pytest
 from relay.cli.main import main
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces import lists, shapes
+from tests.release.upgrade.surfaces.databases_api import of_databases_api
 from tests.release.upgrade.surfaces.declared import declared
 from tests.release.upgrade.surfaces.endpoints import of_endpoints
 from tests.release.upgrade.surfaces.observed import observed
@@ -22,6 +23,7 @@ async def test_every_surface_of_every_release_still_exists(
 ) -> None:
     today = declared() | await observed(sandbox, postgres, tmp_path)
     today |= await of_endpoints(sandbox, postgres, tmp_path)
+    today |= await of_databases_api(postgres)
     missing = [f"{release.name}: {entry}" for release in RELEASES for entry in release.missing(today)]
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 

@@ -1,29 +1,119 @@
-"""Gives each request the service of the database that its path names."""
+"""Gives each request the service of the database that its path names, and reaches all databases for the overview."""
 
-from collections.abc import Callable
-from dataclasses import dataclass
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
+from relay.config.sections import DatabaseSection
+from relay.database.connection.faults import SCHEMA_MISSING
 from relay.database.connection.pool import Database
+from relay.database.schema.migrate import compare
+from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.operator.databases import Directory
+from relay.operator.fan_out import Duplicate, FanOut, Missed, Outcome
 from relay.operator.pools import Pools
-from relay.web.admin.databases.paths import PARAMETER, in_database
+from relay.text.commands import on_database
+from relay.web.admin.database_paths import PARAMETER, in_database
+from relay.web.admin.database_summary import DatabaseList, DatabaseSummary, summary
+from relay.web.admin.databases.survey import Survey
 from relay.web.admin.service import AdminService
 
 
-@dataclass(frozen=True, slots=True)
 class Services:
-    """Several databases. `create` returns the service for a pool and its name; a service keeps no state of its own."""
+    """The databases of `directory`. `pool` returns a pool that is not open yet, and connects only when it is used.
 
-    pools: Pools
-    create: Callable[[Database, str], AdminService]
-    replica: str
-    has_endpoints: bool
+    `create` returns the service for a pool and its name; a service keeps no state. The list of all databases waits
+    `wait_s` for their answers, and a change of all of them `change_s`.
+    """
+
+    def __init__(
+        self,
+        directory: Directory,
+        pool: Callable[[DatabaseSection], Database],
+        create: Callable[[Database, str], AdminService],
+        *,
+        replica: str,
+        has_endpoints: bool,
+        wait_s: float = 4.0,
+        change_s: float = 25.0,
+    ) -> None:
+        self.replica = replica
+        self.has_endpoints = has_endpoints
+        self._directory = directory
+        self._pool = pool
+        self._create = create
+        self._change_s = change_s
+        self._pools = Pools(directory, pool)
+        self._survey = Survey(directory, self._summary, wait_s)
+
+    @contextlib.asynccontextmanager
+    async def opened(self) -> AsyncIterator[None]:
+        """Closes all connections at the end."""
+        async with self._pools.opened():
+            try:
+                yield
+            finally:
+                await self._survey.forget()
 
     async def named_by(self, base: str, request: Request) -> AdminService:
         """Returns the service for a request below `base`. Raises HTTPException 400 or NotFoundError."""
         if (name := request.path_params.get(PARAMETER)) is None:
             wanted = base + in_database(request.scope["path"].removeprefix(base), "NAME")
             raise HTTPException(400, f"this relay has several databases, so the path must name one: {wanted}")
-        return self.create(await self.pools.get(name), name)
+        return self._create(await self._pools.get(name), name)
+
+    async def listed(self) -> DatabaseList:
+        """Returns the state of all databases."""
+        databases = await self._survey.summaries()
+        return DatabaseList(self.replica, self._directory.faults, databases)
+
+    async def change_all(self, act: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
+        """Makes a change once in each database. Returns for each name why it has failed there, or None."""
+        members = self._directory.members
+        faults: dict[str, str | None] = dict.fromkeys(members, f"not finished within {self._change_s:g} s")
+
+        async def change(section: DatabaseSection) -> object:
+            async with self._briefly(section) as service:
+                return await act(service)
+
+        def ended(name: str, outcome: Outcome[object]) -> None:
+            if isinstance(outcome, Duplicate):
+                del faults[name]
+            else:
+                faults[name] = on_database(str(outcome.error), name) if isinstance(outcome, Missed) else None
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._change_s):
+                await FanOut(members, change, ended=ended).run()
+        await self._survey.forget()
+        return faults
+
+    async def _summary(self, section: DatabaseSection) -> DatabaseSummary:
+        async with self._briefly(section) as service:
+            try:
+                overview = await service.overview()
+            except SCHEMA_MISSING:
+                await _refuse_unusable_schema(section)
+                raise
+            if not overview.replicas:
+                await _refuse_unusable_schema(section)
+            return summary(section.name, overview, service.configured_names)
+
+    @contextlib.asynccontextmanager
+    async def _briefly(self, section: DatabaseSection) -> AsyncIterator[AdminService]:
+        """Yields a service for a limited time. Its connection ends with it, or hundreds would exhaust a server."""
+        limit_s = 2 * section.connect_timeout_s
+        try:
+            async with self._pool(section) as pool, asyncio.timeout(limit_s):
+                yield self._create(pool, section.name)
+        except TimeoutError:
+            raise DatabaseUnavailableError(f"the database did not answer within {limit_s:g} s") from None
+
+
+async def _refuse_unusable_schema(section: DatabaseSection) -> None:
+    """Raises SchemaError if that is why no replica serves the database."""
+    if not (schema := await compare(section.current_dsn())).usable:
+        raise SchemaError(schema.sentence)

@@ -1,25 +1,36 @@
 """Two databases with the same ids, destinations and entities."""
 
-from collections.abc import AsyncIterator, Callable
+import re
+from collections.abc import AsyncIterator
 
 import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.operator.endpoints.catalogue import sync_catalogue
+from tests.conftest import EMPTY
 from tests.integration.tenants.policy import POLICY
 from tests.integration.web.databases.site import connected, site_of
 from tests.integration.web.seed import seed
 from tests.integration.web.site import Site
+from tests.support.postgres import Postgres
+
+
+@pytest.fixture(scope="session")
+async def pair(postgres: Postgres, template: str) -> dict[str, str]:
+    """The DSNs of two databases with the indexes for endpoints, which these tests share."""
+    dsns = {name: postgres.create_database(f"dashboard_{name}", template=template) for name in ("north", "south")}
+    for dsn in dsns.values():
+        await migrate(dsn, endpoints=True)
+    return dsns
 
 
 @pytest.fixture
-async def twins(several: Callable[..., dict[str, str]]) -> dict[str, str]:
+async def twins(pair: dict[str, str]) -> dict[str, str]:
     """The DSNs of north and south. Their rows differ only in texts such as `only-in-north`."""
-    dsns = several("north", "south")
-    for name, dsn in dsns.items():
-        await migrate(dsn, endpoints=True)
+    for name, dsn in pair.items():
         async with connected(dsn) as connection, Database(dsn, name="test", pool_size=1) as pool:
+            await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
             await seed(connection)
             await sync_catalogue(pool, POLICY, generation=0, actor=f"only-in-{name}")
             for statement in (
@@ -28,7 +39,7 @@ async def twins(several: Callable[..., dict[str, str]]) -> dict[str, str]:
                 "UPDATE outbox.destination SET paused_why = %s WHERE paused_at IS NOT NULL",
             ):
                 await connection.execute(statement.encode(), (f"only-in-{name}",))
-    return dsns
+    return pair
 
 
 @pytest.fixture

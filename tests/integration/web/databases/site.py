@@ -14,7 +14,6 @@ import psycopg
 from relay.config import load
 from relay.config.portal import PortalSection, resolve_portal
 from relay.operator.databases import Directory
-from relay.operator.pools import Pools
 from relay.runtime.startup import open_pool
 from relay.web.admin.access import SignOn
 from relay.web.admin.app import routes
@@ -30,19 +29,33 @@ from tests.integration.web.site import ALL_TOKENS, Site
 PASSWORD = "hunter2-of-the-database"
 
 
-@contextlib.asynccontextmanager
-async def site_of(
-    dsns: Mapping[str, str], *, base: str = "/admin", listed: Mapping[str, str] | None = None, timeout_s: float = 60
-) -> AsyncIterator[Site]:
-    """Serves these named databases, and the `listed` ones, while the context is open."""
+async def directory_of(
+    dsns: Mapping[str, str], listed: Mapping[str, str] | None = None, timeout_s: float = 60
+) -> Directory:
+    """Returns these named databases, and the `listed` ones."""
     named = {name: {"dsn": {"env": f"DSN_{number}"}} for number, name in enumerate(dsns)}
-    databases = {"named": named} | ({"listed": dict(listed)} if listed else {})
+    databases = {"named": named} | ({"listed": {**listed, "dsn": {"env": "LIST"}}} if listed else {})
     with tempfile.NamedTemporaryFile("w") as file:
         json.dump({"database": {"connect_timeout_s": timeout_s}, "databases": databases}, file)
         file.flush()
-        settings = load(Path(file.name), {f"DSN_{number}": dsn for number, dsn in enumerate(dsns.values())})
-    found, directory = Site(), Directory(lambda: settings)
+        environment = {f"DSN_{number}": dsn for number, dsn in enumerate(dsns.values())}
+        settings = load(Path(file.name), environment | ({"LIST": listed["dsn"]} if listed else {}))
+    directory = Directory(lambda: settings)
     await directory.refresh()
+    return directory
+
+
+@contextlib.asynccontextmanager
+async def site_of(
+    dsns: Mapping[str, str],
+    *,
+    base: str = "/admin",
+    listed: Mapping[str, str] | None = None,
+    timeout_s: float = 60,
+    wait_s: float = 60,
+) -> AsyncIterator[Site]:
+    """Serves these named databases, and the `listed` ones, while the context is open."""
+    found, directory = Site(), await directory_of(dsns, listed, timeout_s)
     service = partial(
         AdminService,
         replica="relay-0-5e1f00d5",
@@ -52,9 +65,10 @@ async def site_of(
         portal=resolve_portal(PortalSection(url="https://app.example/webhooks"), []),
     )
     pool = partial(open_pool, name="relay web", on_event_lost=print, pool_size=2, stays_connected=False)
-    pools = Pools(directory, pool)
-    services = Services(pools, service, "relay-0-5e1f00d5", has_endpoints=True)
-    async with pools.opened(), serve(routes(services, ALL_TOKENS, SignOn(), base), host="127.0.0.1", port=0) as port:
+    services = Services(
+        directory, pool, service, replica="relay-0-5e1f00d5", has_endpoints=True, wait_s=wait_s, change_s=60
+    )
+    async with services.opened(), serve(routes(services, ALL_TOKENS, SignOn(), base), host="127.0.0.1", port=0) as port:
         found.origin = f"http://127.0.0.1:{port}"
         yield found
 

@@ -1,0 +1,159 @@
+"""The list of all databases, as a route and as a page, and the pause of a destination in all of them."""
+
+import asyncio
+import re
+from typing import Any
+
+import httpx
+from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from relay.web.admin.database_summary import DatabaseSummary
+from relay.web.admin.databases.survey import Survey
+from relay.web.admin.openapi import document
+from tests.conftest import Connection
+from tests.integration.web.databases.site import PASSWORD, connected, directory_of, silent_server, site_of
+from tests.integration.web.site import ENDPOINTS_TOKEN, TOKENS, Site, form_token, log_in
+from tests.support.replica import PATIENCE_S
+from tests.support.table import rows, until
+
+_REGISTER = """
+WITH registered AS (INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}'))
+INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
+VALUES ('relay-0', '1', now(), now() + interval '1 d', '{billing,search}', '{}')
+"""
+_PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
+
+
+async def well(dsn: str) -> str:
+    """Gives a database the configured destinations and a replica; returns its DSN."""
+    async with connected(dsn) as connection:
+        await connection.execute(_REGISTER)
+    return dsn
+
+
+async def listed(site: Site, until_answered: str | None = None) -> dict[str, Any]:
+    """Returns the entries of the list by name, once it has an answer of this database."""
+    async with site.program(TOKENS["viewer"]) as program, asyncio.timeout(PATIENCE_S):
+        while True:
+            found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
+            if until_answered is None or found[until_answered]["backlog"]:
+                return found
+
+
+async def test_troubled_databases_come_first_each_with_its_cause(
+    twins: dict[str, str], database: str, new_database: str
+) -> None:
+    gone = make_conninfo(database, dbname="gone", password=PASSWORD)
+    dsns = {"a-well": await well(database), "north": twins["north"], "x-gone": gone, "y-new": new_database}
+    async with site_of(dsns) as site, site.program(TOKENS["viewer"]) as program, site.browser() as viewer:
+        answer = await program.get("/admin/api/v1/databases")
+        await log_in(viewer, TOKENS["viewer"])
+        page = (await viewer.get("/admin/")).text
+    schema = {"$ref": "#/components/schemas/DatabaseList", "components": document(several=True)["components"]}
+    Draft202012Validator(schema).validate(answer.json())
+    found = answer.json()["databases"]
+    states = [("x-gone", "unavailable"), ("y-new", "unavailable"), ("north", "attention"), ("a-well", "ok")]
+    assert [(each["name"], each["state"]) for each in found] == states
+    assert 'database "gone" does not exist' in found[0]["remarks"][0]["sentence"]
+    assert "`relay migrate --database y-new`" in found[1]["remarks"][0]["sentence"]
+    assert [(each["backlog"]["dead"], each["backlog"]["blocked"]) for each in found[2:]] == [(6, 20), (0, 0)]
+    assert re.findall(r'scope="row"><a href="/admin/databases/([\w-]+)/"', page) == [name for name, _ in states]
+    assert "3 of 4 databases need attention" in page
+    assert "/pause" not in page
+    assert PASSWORD not in page + answer.text
+
+
+async def test_a_database_that_was_never_synced_needs_attention(database: str) -> None:
+    async with site_of({"north": database}) as site:
+        unserved, unsynced = (await listed(site))["north"]["remarks"]
+    assert unserved["sentence"].startswith("no replica serves this database")
+    assert unsynced["sentence"] == "not registered: billing, search; run `relay sync --database north`"
+
+
+async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> None:
+    async with (
+        silent_server() as silent,
+        site_of({"well": await well(database), "silent": silent.dsn}, wait_s=0.1) as site,
+        site.browser() as viewer,
+    ):
+        assert list(await listed(site, until_answered="well")) == ["silent", "well"]
+        await log_in(viewer, TOKENS["viewer"])
+        page = (await viewer.get("/admin/")).text
+        await silent.asked.wait()
+    assert re.search(r'No answer yet[^<]*<a href="/admin/databases/silent/">', page)
+    assert PASSWORD not in page
+    # All requests have shared one round.
+    assert len(silent.connections) == 1
+
+
+async def test_a_second_name_of_a_database_is_reported_and_not_counted(twins: dict[str, str]) -> None:
+    async with site_of({"north": twins["north"], "again": twins["north"]}) as site:
+        found = await listed(site)
+    [second] = [each for each in found.values() if each["backlog"] is None]
+    assert second["remarks"][0]["sentence"].startswith("the same database as ")
+
+
+async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_look_well(database: str) -> None:
+    answers = asyncio.Queue[DatabaseSummary]()
+    answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
+    survey = Survey(await directory_of({"north": database}), lambda _: answers.get(), wait_s=0.05)
+    async with asyncio.timeout(PATIENCE_S):
+        while [(each.state, each.replicas) for each in await survey.summaries()] != [("awaited", 2)]:
+            await asyncio.sleep(0.01)
+    await survey.forget()
+
+
+async def test_the_list_keeps_no_connection(dashboard: Site, twins: dict[str, str], connection: Connection) -> None:
+    assert all(each["backlog"] for each in (await listed(dashboard)).values())
+    names = [conninfo_to_dict(dsn)["dbname"] for dsn in twins.values()]
+    await until(connection, "SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = ANY(%s)", names)
+
+
+async def test_hundreds_are_shown_by_pages_with_the_faults_of_their_list(database: str) -> None:
+    query = (
+        "SELECT 'shop-' || n AS name, 'gone' AS dbname FROM generate_series(100, 399) n UNION ALL SELECT '<b>', 'gone'"
+    )
+    async with site_of({}, listed={"dsn": database, "query": query}, wait_s=0.01) as site, site.browser() as viewer:
+        await log_in(viewer, TOKENS["viewer"])
+        first, last, found = [(await viewer.get(f"/admin/?{each}")).text for each in ("", "page=6", "search=SHOP-25")]
+        assert (await viewer.get("/admin/?page=0")).status_code == 400
+    assert [page.count('scope="row"') for page in (first, last, found)] == [50, 50, 10]
+    assert ["Next page" in page for page in (first, last, found)] == [True, False, False]
+    assert re.search(r"databases\.listed: [^<]*&lt;b&gt;", first)
+
+
+async def test_the_list_and_the_changes_of_all_databases_need_their_roles(
+    dashboard: Site, anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
+) -> None:
+    for token, status in ((None, 401), (ENDPOINTS_TOKEN, 403)):
+        async with dashboard.program(token) as program:
+            assert (await program.get("/admin/api/v1/databases")).status_code == status
+    assert (await anybody.get("/admin/")).status_code == 303
+    data = {"form_token": form_token(await viewer.get("/admin/"))}
+    for path in ("/admin/all/destinations/billing/pause", "/admin/all/destinations/billing/resume"):
+        answers = [await viewer.get(path), await viewer.post(path, data=data), await admin.post(path, data=data)]
+        assert [each.status_code for each in answers] == [403, 403, 403]
+
+
+async def test_a_pause_reaches_all_databases_and_names_the_missed_one(twins: dict[str, str]) -> None:
+    gone = make_conninfo(twins["north"], dbname="gone")
+    async with (
+        site_of({"gone": gone, **twins}) as site,
+        site.browser() as admin,
+        connected(twins["north"]) as north,
+        connected(twins["south"]) as south,
+    ):
+        await log_in(admin, TOKENS["admin"])
+        assert (await admin.get("/admin/all/destinations/biling/pause")).status_code == 404
+        preview = await admin.get("/admin/all/destinations/billing/pause")
+        assert "billing is paused in 0 of 3 databases; its state in 1 of them is unknown" in preview.text
+        assert await rows(north, _PAUSED) == []
+        data = {"form_token": form_token(preview), "why": "maintenance"}
+        done = await admin.post(preview.url, data=data)
+        assert "billing is paused in 2 of 3 databases" in done.text
+        assert ">gone</a>: " in done.text
+        assert await rows(north, _PAUSED) == await rows(south, _PAUSED) == [("billing", "maintenance")]
+        assert "in 2 of 2" in (await admin.get("/admin/")).text
+        await admin.post("/admin/all/destinations/billing/resume", data=data)
+        assert await rows(north, _PAUSED) == await rows(south, _PAUSED) == []

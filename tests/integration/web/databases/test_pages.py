@@ -1,0 +1,84 @@
+"""With several databases, a page stays within the one that its path names."""
+
+import html
+import re
+
+import httpx
+
+from relay.config.portal_keys import PortalKeys
+from tests.integration.tenants.policy import POLICY
+from tests.integration.web.databases.site import site_of
+from tests.integration.web.databases.test_api import HOOK, contents
+from tests.integration.web.site import TOKENS, Site, form_token, log_in
+from tests.integration.web.test_authorisation import FORMS, LOOK
+
+
+def targets(answer: httpx.Response) -> set[str]:
+    """Returns the absolute paths to which a response leads."""
+    found = {html.unescape(each) for each in re.findall(r'(?:href|action|src)="(/[^"]*)"', answer.text)}
+    return found | ({answer.headers["location"]} if answer.is_redirect else set())
+
+
+async def test_no_page_shows_changes_or_leads_to_another_database(twins: dict[str, str]) -> None:
+    before, texts, led_to = await contents(twins["north"]), "", set[str]()
+    async with site_of(twins, base="/relay") as site, site.browser() as admin:
+        await log_in(admin, TOKENS["admin"], base="/relay")
+        token = form_token(await admin.get("/relay/databases/south/"))
+        for asked in (*LOOK, *FORMS):
+            # Job 117 is left for the form that cancels one job.
+            ids = asked.ids.replace("117", "118")
+            data = {"form_token": token, "why": "test", "ids": ids, "destination": asked.destination}
+            path = asked.example.replace("/admin", "/relay/databases/south")
+            answer = await admin.request(asked.method, path, data=data if asked in FORMS else None)
+            assert answer.status_code in {200, 303}, path
+            assert (
+                answer.is_redirect
+                or 'All databases</a> <span aria-hidden="true">/</span> <strong>south<' in answer.text
+            )
+            texts, led_to = texts + answer.text, led_to | targets(answer)
+    assert "only-in-south" in texts
+    assert "north" not in texts
+    outside = {each for each in led_to if not each.startswith(("/relay/databases/south/", "/relay/static/"))}
+    assert outside == {"/relay/", "/relay/logout"}
+    assert await contents(twins["north"]) == before
+
+
+async def test_an_endpoint_has_its_page_and_its_portal_in_its_own_database(
+    dashboard: Site, admin: httpx.AsyncClient
+) -> None:
+    async with dashboard.program(TOKENS["admin"]) as program:
+        added = await program.post("/admin/api/v1/databases/south/tenants/acme/endpoints", json=HOOK)
+    name = added.json()["endpoint"]["name"]
+    assert name not in (await admin.get("/admin/databases/north/endpoints")).text
+    assert (await admin.get(f"/admin/databases/north/endpoints/{name}")).status_code == 404
+    page = await admin.get(f"/admin/databases/south/endpoints/{name}")
+    opened = await admin.post(f"{page.url}/portal", data={"form_token": form_token(page)})
+    [token] = set(re.findall(r"/open#([\w-]+)", opened.text))
+    assert PortalKeys(POLICY.keys).database_of(token) == "south"
+
+
+async def test_suggested_commands_name_the_database(admin: httpx.AsyncClient) -> None:
+    for path, command in {
+        "/": "relay route --dry-run --database north<",
+        "/operations": "relay operations --database north --limit<",
+        "/endpoints": "relay endpoint add --database north<",
+        "/jobs/130": "`relay route --database north`",
+    }.items():
+        assert command in (await admin.get(f"/admin/databases/north{path}")).text, path
+
+
+async def test_the_login_leads_back_into_the_database(anybody: httpx.AsyncClient) -> None:
+    wanted = "/admin/databases/south/dead?destination=billing"
+    login = httpx.URL((await anybody.get(wanted)).headers["location"])
+    assert (login.path, login.params["next"]) == ("/admin/login", wanted)
+    assert (await log_in(anybody, TOKENS["viewer"], wanted=wanted)).headers["location"] == wanted
+    assert (await anybody.get("/admin/databases/south")).headers["location"] == "/admin/databases/south/"
+
+
+async def test_a_page_without_a_known_database_leads_to_the_list(viewer: httpx.AsyncClient) -> None:
+    unnamed, unknown = await viewer.get("/admin/jobs/1"), await viewer.get("/admin/databases/<b>/jobs/1")
+    assert (unnamed.status_code, unknown.status_code) == (400, 404)
+    assert "/admin/databases/NAME/jobs/1" in unnamed.text
+    assert "<b>" not in unknown.text
+    for answer in (unnamed, unknown):
+        assert {each for each in targets(answer) if "/static/" not in each} == {"/admin/", "/admin/logout"}

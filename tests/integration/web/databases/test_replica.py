@@ -1,0 +1,67 @@
+"""The dashboard of a running replica, whose databases join and leave."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.local.sandbox import Sandbox
+from tests.conftest import Connection
+from tests.integration.web.databases.site import connected
+from tests.integration.web.site import TOKENS, Site
+from tests.support.ports import free_port
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+from tests.support.replica import PATIENCE_S, Installation
+from tests.support.table import until
+
+API = "/admin/api/v1/databases"
+
+
+@pytest.fixture
+async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
+    """A configuration, and the processes started with it."""
+    installation = Installation(sandbox, tmp_path, database)
+    yield installation
+    await installation.close()
+
+
+async def test_a_listed_database_has_its_routes_until_it_leaves_and_can_then_be_dropped(
+    installation: Installation, postgres: Postgres, template: str, connection: Connection, receiver: Receiver
+) -> None:
+    south, port = postgres.create_database("dashboard_listed", template=template), free_port()
+    async with connected(postgres.dsn()) as control:
+        await control.execute("CREATE TABLE dashboard_list (name text, dbname text)")
+        await control.execute(
+            "INSERT INTO dashboard_list VALUES ('north', %s), ('south', 'dashboard_listed')",
+            (conninfo_to_dict(installation.dsn)["dbname"],),
+        )
+        installation.environment |= {"ADMIN": TOKENS["admin"], "LIST": postgres.dsn()}
+        installation.configure(
+            {"billing": {"url": receiver.url()}},
+            web={"port": port, "admin_token": {"env": "ADMIN"}},
+            databases={"listed": {"dsn": {"env": "LIST"}, "query": "TABLE dashboard_list", "every_s": 0.2}},
+        )
+        assert (await installation.command("sync")).code == 0
+        replica = await installation.start()
+        async with connected(south) as producer:
+            await producer.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('billing', 'a', '{}')")
+            await until(producer, "SELECT status = 'done' FROM outbox.job")
+            for each in (connection, producer):
+                await until(each, "SELECT count(*) = 1 FROM outbox.replica")
+        async with Site(f"http://127.0.0.1:{port}").program(TOKENS["admin"]) as program, asyncio.timeout(PATIENCE_S):
+            while [each["state"] for each in (await program.get(API)).json()["databases"]] != ["ok", "ok"]:
+                await asyncio.sleep(0.1)
+            assert [(await program.get(f"{API}/{name}/jobs/1")).status_code for name in ("north", "south")] == [
+                404,
+                200,
+            ]
+            await control.execute("DELETE FROM dashboard_list WHERE name = 'south'")
+            await replica.event("database_left")
+            assert (await program.get(f"{API}/south/jobs/1")).status_code == 404
+        await until(control, "SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = 'dashboard_listed'")
+        await control.execute("DROP DATABASE dashboard_listed")
+        await control.execute("DROP TABLE dashboard_list")
+    assert await replica.stop() == 0

@@ -1,0 +1,47 @@
+"""`make browser`: the overview of several databases."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+from playwright.async_api import Page, expect
+from psycopg.conninfo import make_conninfo
+
+from tests.integration.web.databases.site import site_of
+from tests.integration.web.seed import Seeded
+from tests.integration.web.site import TOKENS, Site
+from tests.release.browser.axe import in_each_window, violations
+from tests.release.browser.conftest import Open
+
+
+@pytest.fixture
+async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[Site]:
+    """A database with many problems, one with the longest name that does not exist, and a faulty row of the list."""
+    assert seeded
+    listed = {"dsn": database, "query": "SELECT 'Not a name' AS name, 'gone' AS dbname"}
+    async with site_of({"north": database, "w" * 63: make_conninfo(database, dbname="gone")}, listed=listed) as found:
+        yield found
+
+
+@in_each_window
+async def test_an_admin_pauses_a_destination_everywhere_on_pages_that_are_accessible_and_fit(
+    window: Open, rules: str, *, phone: bool, dark: bool
+) -> None:
+    async def check(page: Page, heading: str) -> None:
+        await page.get_by_role("heading", name=heading, exact=True).wait_for()
+        overhang = await page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
+        assert (heading, await violations(page, rules), overhang) == (heading, [], 0)
+
+    async with window(role=None, phone=phone, dark=dark) as page:
+        await page.goto("/admin/")
+        await page.get_by_label("Token").fill(TOKENS["admin"])
+        await page.get_by_role("button", name="Log in").click()
+        await check(page, "All databases")
+        await page.get_by_role("rowheader").get_by_role("link", name="north").click()
+        await check(page, "Overview")
+        await page.get_by_role("link", name="All databases").click()
+        await page.get_by_role("link", name="Pause billing").click()
+        await check(page, "Pause billing in all databases?")
+        await page.get_by_label("Reason").fill("their maintenance")
+        await page.get_by_role("button", name="Pause billing").click()
+        await check(page, "Not done everywhere")
+        await expect(page.get_by_role("status")).to_have_text("billing is paused in 1 of 2 databases.")

@@ -1,0 +1,26 @@
+"""The surfaces of the API with several databases. Within a database, the routes are those of a single one."""
+
+from relay.database.schema.migrate import migrate
+from tests.integration.web.databases.site import connected, site_of
+from tests.integration.web.seed import seed
+from tests.integration.web.site import TOKENS
+from tests.release.upgrade.surfaces import shapes
+from tests.release.upgrade.surfaces.server import API
+from tests.support.postgres import Postgres
+
+# The keys of the first are recorded.
+_PATHS = ("/v1/databases", "/v1/databases/north/status", "/v1/databases/unknown/status", "/v1/status")
+
+
+async def of_databases_api(postgres: Postgres) -> set[str]:
+    """Returns the statuses of the requests, and the keys of the list of databases."""
+    dsn = postgres.create_database("surfaces_north")
+    await migrate(dsn)
+    async with connected(dsn) as connection:
+        await seed(connection)
+    async with site_of({"north": dsn, "south": postgres.dsn("gone")}) as site, site.program(TOKENS["admin"]) as client:
+        responses = {path: await client.get(API + path) for path in _PATHS}
+    return {
+        *(f"http GET {path} with databases: {each.status_code}" for path, each in responses.items()),
+        *(f"json GET {_PATHS[0]}: {entry}" for entry in shapes.of_value(responses[_PATHS[0]].json())),
+    }
