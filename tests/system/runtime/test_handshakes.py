@@ -1,5 +1,6 @@
 """A replica whose requests wait in line for their TLS handshakes."""
 
+import datetime as dt
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -18,6 +19,8 @@ from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import Authority
 
 JOBS = 2_000
+# A request may wait in line until what is left of its lease (90 s) only just covers its deadline (60 s) and its settle.
+MAY_WAIT = dt.timedelta(seconds=25)
 
 
 class Storm:
@@ -66,7 +69,10 @@ async def test_a_stop_releases_the_jobs_in_line_uncharged_and_unsent(storm: Stor
     assert done == storm.requests
     assert released > 0
     assert await value(connection, "SELECT sum(attempts) FROM outbox.job") == done
-    assert storm.replica.logged("resources_exhausted") == []
+    # The stop is no shortage. A machine that stands still for longer than a request may wait does cause one.
+    justified_from = dt.datetime.fromisoformat((await storm.replica.event("replica_started"))["at"]) + MAY_WAIT
+    shortages = storm.replica.logged("resources_exhausted")
+    assert [each for each in shortages if dt.datetime.fromisoformat(each["at"]) < justified_from] == []
 
 
 @pytest.mark.parametrize("endpoints", [False, True])

@@ -71,7 +71,7 @@ async def receiving(
 ) -> AsyncIterator[Receiver]:
     """Runs `handler` for each connection, and closes the connection when it returns."""
     tasks: set[asyncio.Task[None]] = set()
-    listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
+    listener = socket.create_server(("127.0.0.1", 0))
     if buffer_bytes is not None:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
     receiver = Receiver(listener.getsockname()[1])
@@ -89,7 +89,8 @@ async def receiving(
         receiver.connections.append(connection)
         tasks.add(asyncio.create_task(serve(connection)))
 
-    server = await asyncio.start_server(accepted, sock=listener, ssl=tls, limit=4096)
+    # asyncio listens anew, by default with a backlog of 100. Beyond it, the kernel drops connections for seconds.
+    server = await asyncio.start_server(accepted, sock=listener, ssl=tls, limit=4096, backlog=2048)
     try:
         yield receiver
     finally:
