@@ -170,6 +170,8 @@ class WebSection(Section):
     """Port to listen on. 0 turns the server off, so that two replicas on one machine do not compete for a port."""
     metrics_destinations: Annotated[int, Field(ge=0, le=100_000), Number] = 500
     """Maximum number of destinations with time series of their own. The metrics add up the others as `(others)`."""
+    metrics_databases: Annotated[int, Field(ge=0, le=100_000), Number] = 100
+    """The same for `databases`. With more than 10 destinations, proportionally fewer databases have their own."""
     admin_token: Token | None = None
     """Token that allows everything in the dashboard and the API. Each token needs at least 20 characters."""
     viewer_token: Token | None = None

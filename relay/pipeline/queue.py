@@ -14,7 +14,7 @@ from relay.rules.fair_slots import Account
 from relay.rules.flow_control import SHORTAGE_S, FlowControl
 from relay.rules.shares import NO_SHARE
 from relay.telemetry import event
-from relay.telemetry.instruments import Slots
+from relay.telemetry.sources import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
 _AHEAD_S = 0.05

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 import time
 from collections.abc import Awaitable, Callable
 from typing import Literal
@@ -43,8 +44,6 @@ class Member:
         self.section = section
         #: None while the database is not served.
         self.outbox: Outbox | None = None
-        #: What this replica has done with its jobs.
-        self.tally = Tally(process.destinations)
         #: See `relay.operator.databases.identity`; None until the database has answered.
         self.identity: str | None = None
         #: Set once the first try has found the identity, or has failed.
@@ -56,7 +55,7 @@ class Member:
         self._twin: Member | None = None
         self._state: State = "connecting"
         self._why = ""
-        self._looked_s = time.monotonic()
+        self._looked_s = -math.inf
         self._stop = asyncio.Event()
         self._has_left = False
         # Whether jobs were unfinished when the database left; None if that is not known.
@@ -77,7 +76,7 @@ class Member:
 
     @property
     def looked_age_s(self) -> float:
-        """The seconds since this replica last looked for its jobs and could claim them, or since it joined."""
+        """The seconds since this replica last looked for its jobs and could claim them; infinite if it never has."""
         outboxes = [each.outbox for each in (self, self._twin) if each is not None]
         return time.monotonic() - max([self._looked_s, *(each.looked_s for each in outboxes if each is not None)])
 
@@ -140,7 +139,7 @@ class Member:
         schema = await compare(self.section.current_dsn())
         if not schema.usable:
             raise SchemaError(schema.sentence.replace("`relay migrate`", f"`relay migrate --database {self.name}`"))
-        outbox = Outbox(self._process, self.section, self.tally)
+        outbox = Outbox(self._process, self.section, Tally(()))
         stack.callback(self._forget, outbox)
         await stack.enter_async_context(outbox.database)
         if await self._is_duplicate(outbox):

@@ -14,7 +14,7 @@ from relay.runtime.outbox.outbox import Outbox
 from relay.runtime.process import Process
 from relay.runtime.shutdown import cancel, stop_outbox
 from relay.runtime.sources import sources
-from relay.telemetry.instruments import Sources
+from relay.telemetry.sources import Sources
 
 
 class Replica:
@@ -23,10 +23,11 @@ class Replica:
     def __init__(self, process: Process) -> None:
         self.process = process
         several = process.settings.databases.is_present
+        self._served = Members(process) if several else Outbox(process, process.settings.database, process.tally)
         #: The outbox of a single database. The replica neither starts nor is ready without that database.
-        self.outbox = None if several else Outbox(process, process.settings.database, process.tally)
+        self.outbox = self._served if isinstance(self._served, Outbox) else None
         #: Several databases, each of which is served whenever it can be.
-        self.several = Members(process) if several else None
+        self.several = self._served if isinstance(self._served, Members) else None
         #: Whether the configuration on disk was refused. The previous one then stays in use.
         self.outdated = False
         #: Whether it has begun to claim.
@@ -110,4 +111,4 @@ class Replica:
 
     def sources(self) -> Sources:
         """What the metrics are read from."""
-        return sources(self.process, lambda: self.outboxes, outdated=lambda: self.outdated)
+        return sources(self.process, self._served, outdated=lambda: self.outdated)

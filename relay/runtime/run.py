@@ -22,6 +22,7 @@ from relay.runtime.senders import Senders
 from relay.runtime.startup import STARTUP_S, retried, usable_schema
 from relay.runtime.watchdog import Watchdog
 from relay.telemetry import event, otlp
+from relay.telemetry.databases import most_labelled
 from relay.telemetry.series import Series
 
 
@@ -44,7 +45,9 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     budget = obtain_budget(setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present)
     process = Process(settings, destinations, Senders.within(budget))
     replica = Replica(process)
-    series = Series(replica.sources(), settings.web.metrics_destinations)
+    most = settings.web.metrics_destinations
+    most_databases = most_labelled(settings.web.metrics_databases, min(most, len(destinations)))
+    series = Series(replica.sources(), most, most_databases)
     metrics = otlp.metrics(series, process.locked_by)
     # Health and metrics are available even while the replica waits for the database or stops.
     async with _web(replica, series), _single_database(replica) as schema, process.senders.opened(), _portal(process):

@@ -7,7 +7,7 @@ from typing import Self
 from relay.http.endpoint_sender import EndpointSender
 from relay.http.sender import Sender
 from relay.rules.connection_budget import ConnectionBudget
-from relay.telemetry.instruments import Connections
+from relay.telemetry.sources import Connections
 
 
 class Senders:

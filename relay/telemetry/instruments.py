@@ -2,74 +2,29 @@
 
 docs/reference/metrics.md lists them.
 
-Labels are destinations, error classes, loops, outcomes, reasons, states and the version, and never an id, a key, a URL,
-an endpoint or a tenant.
+Labels are the names of databases, destinations, error classes, loops, outcomes, reasons, states and the version, and
+never an id, a key, a URL, a connection string, an endpoint or a tenant.
 """
 
 import operator
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from relay import __version__
-from relay.telemetry.tally import Buckets, Counts, Gauge, Tally
+from relay.telemetry.sources import Connections, ListSources, OutboxSources, Slots, Sources
+from relay.telemetry.tally import Buckets, Counts, Tally
 
 Values = Iterable[tuple[tuple[str, ...], float]]
 Distributions = Iterable[tuple[tuple[str, ...], Buckets]]
 
 
 @dataclass(frozen=True, slots=True)
-class Slots:
-    """The slots of one destination: how many are in use, how many there are, and the state of its circuit breaker."""
-
-    destination: str
-    used: int
-    limit: int
-    state: str
-
-
-@dataclass(frozen=True, slots=True)
-class Connections:
-    """The connections to receivers, and how many destinations are `waiting` in line for a slot of their `budget`."""
-
-    budget: int
-    busy: int
-    idle: int
-    waiting: int
-    waiting_handshakes: int
-    full_handshakes: int
-    resumed_handshakes: int
-
-
-@dataclass(frozen=True, slots=True)
-class Sources:
-    """The sources of the values. All functions are fast and may be called from any thread.
-
-    `behind_s` returns for each loop by how many seconds it is late, `pool` the statistics of psycopg_pool.
-    """
-
-    tally: Tally
-    leases_lost: Callable[[], int]
-    lanes_healed: Callable[[], int]
-    slots: Callable[[], Iterable[Slots]]
-    connections: Callable[[], Connections]
-    behind_s: Callable[[], Iterable[tuple[str, float]]]
-    pool: Callable[[], Mapping[str, int]]
-    sample: Callable[[], Iterable[Gauge]]
-    sample_age_s: Callable[[], float]
-    outdated: Callable[[], bool]
-    listening: Callable[[], bool | None]
-    listen_failures: Callable[[], int]
-    clock_offset_s: Callable[[], float | None]
-    endpoints_cached: Callable[[], int] = int
-    endpoints_unusable: Callable[[], int] = int
-
-
-@dataclass(frozen=True, slots=True)
 class Instrument:
     """A counter or a gauge. `unit` is a UCUM unit; `values` returns each value with the values of its `labels`.
 
-    `combine` makes one value out of the values of two destinations.
+    `of_outbox` returns those of one database, without the first label, which is its name. `of_others` replaces it for a
+    database that shares its label. `combine` makes one value out of those of two destinations or databases.
     """
 
     kind: Literal["counter", "gauge"]
@@ -77,13 +32,15 @@ class Instrument:
     unit: str
     labels: tuple[str, ...]
     meaning: str
-    values: Callable[[Sources], Values]
+    values: Callable[[Sources], Values] = lambda _sources: ()
     combine: Callable[[float, float], float] = operator.add
+    of_outbox: Callable[[OutboxSources], Values] | None = None
+    of_others: Callable[[OutboxSources], Values] | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Distribution:
-    """A histogram."""
+    """A histogram. Since each has so many series, it adds up all databases."""
 
     name: str
     unit: str
@@ -93,6 +50,7 @@ class Distribution:
     kind: Literal["histogram"] = "histogram"
 
 
+_DATABASE = ("database",)
 _DESTINATION = ("destination",)
 _REASON = ("destination", "reason")
 #: Why a lane is blocked.
@@ -100,10 +58,10 @@ REASONS = ("backoff", "dead", "paused", "scheduled")
 
 
 def _jobs(name: str, meaning: str, of: Callable[[Counts], int]) -> Instrument:
-    def values(sources: Sources) -> Values:
-        return [((destination,), of(counts)) for destination, counts in sources.tally.of.items()]
+    def values(outbox: OutboxSources) -> Values:
+        return [((destination,), of(counts)) for destination, counts in outbox.tally.of.items()]
 
-    return Instrument("counter", name, "{job}", _DESTINATION, meaning, values)
+    return Instrument("counter", name, "{job}", (*_DATABASE, *_DESTINATION), meaning, of_outbox=values)
 
 
 def _slots(name: str, meaning: str, of: Callable[[Slots], int]) -> Instrument:
@@ -123,23 +81,36 @@ def _handshakes(sources: Sources) -> Values:
 
 
 def _pool(name: str, unit: str, meaning: str, key: str) -> Instrument:
-    return Instrument("gauge", name, unit, (), meaning, lambda sources: [((), sources.pool()[key])])
+    return Instrument("gauge", name, unit, _DATABASE, meaning, of_outbox=lambda outbox: [((), outbox.pool()[key])])
 
 
 def _sampled(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
-    def values(sources: Sources) -> Values:
-        sample = list(sources.sample())
-        if not sample:
-            return []
-        # A sample omits values that are 0.
-        by_labels: dict[tuple[str, ...], float] = dict.fromkeys(_all_labels(labels, sources.tally), 0.0)
-        for each in sample:
-            # A replica of another version may have taken the sample, so unknown names are ignored.
-            if each.name == name:
-                by_labels[tuple(getattr(each, label) for label in labels)] = each.value
-        return by_labels.items()
+    def values(outbox: OutboxSources) -> Values:
+        return _in_sample(outbox, name, labels).items()
 
-    return Instrument("gauge", name, unit, labels, meaning, values, max if unit in ("s", "") else operator.add)
+    # What holds back vacuum does so in each database of its server, and its alert has thresholds for one of them.
+    combine = max if unit in ("s", "") or name.startswith("relay.vacuum.") else operator.add
+    return Instrument("gauge", name, unit, (*_DATABASE, *labels), meaning, combine=combine, of_outbox=values)
+
+
+def _in_sample(outbox: OutboxSources, name: str, labels: tuple[str, ...]) -> dict[tuple[str, ...], float]:
+    sample = list(outbox.sample())
+    if not sample:
+        return {}
+    # A sample omits values that are 0.
+    by_labels: dict[tuple[str, ...], float] = dict.fromkeys(_all_labels(labels, outbox.tally), 0.0)
+    for each in sample:
+        # A replica of another version may have taken the sample, so unknown names are ignored.
+        if each.name == name:
+            by_labels[tuple(getattr(each, label) for label in labels)] = each.value
+    return by_labels
+
+
+def _age_unless_paused(outbox: OutboxSources) -> Values:
+    """The alert ignores the backlog of a paused destination, but cannot tell which of the other databases have one."""
+    paused = _in_sample(outbox, "relay.destination.paused", _DESTINATION)
+    ages_s = _in_sample(outbox, "relay.backlog.age", _DESTINATION)
+    return [(labels, 0.0 if paused.get(labels) else age_s) for labels, age_s in ages_s.items()]
 
 
 def _all_labels(labels: tuple[str, ...], tally: Tally) -> Iterable[tuple[str, ...]]:
@@ -148,18 +119,18 @@ def _all_labels(labels: tuple[str, ...], tally: Tally) -> Iterable[tuple[str, ..
     return ((destination,) for destination in tally.of) if labels == _DESTINATION else ()
 
 
-def _failed(sources: Sources) -> Values:
+def _failed(outbox: OutboxSources) -> Values:
     return [
         ((destination, error_class), number)
-        for destination, counts in sources.tally.of.items()
+        for destination, counts in outbox.tally.of.items()
         for error_class, number in counts.failed.items()
     ]
 
 
-def _discarded(sources: Sources) -> Values:
+def _discarded(outbox: OutboxSources) -> Values:
     return [
         ((destination, reason), number)
-        for destination, counts in sources.tally.of.items()
+        for destination, counts in outbox.tally.of.items()
         for reason, number in counts.discarded.items()
     ]
 
@@ -172,24 +143,35 @@ def _breaker(sources: Sources) -> Values:
     ]
 
 
-def _endpoint_jobs(sources: Sources) -> Values:
-    counts = sources.tally.endpoints
+def _endpoint_jobs(outbox: OutboxSources) -> Values:
+    counts = outbox.tally.endpoints
     ended = {"delivered": counts.delivered, "dead": counts.dead, "discarded": sum(list(counts.discarded.values()))}
     return [((outcome,), jobs) for outcome, jobs in ended.items()]
 
 
-def _loops(sources: Sources) -> Values:
+def _loops(sources: Sources | OutboxSources) -> Values:
     return [((name,), behind_s) for name, behind_s in sources.behind_s()]
 
 
-def _listening(sources: Sources) -> Values:
-    listening = sources.listening()
+def _listening(outbox: OutboxSources) -> Values:
+    listening = outbox.listening()
     return [] if listening is None else [((), float(listening))]
 
 
-def _clock_offset(sources: Sources) -> Values:
-    offset_s = sources.clock_offset_s()
+def _clock_offset(outbox: OutboxSources) -> Values:
+    offset_s = outbox.clock_offset_s()
     return [] if offset_s is None else [((), offset_s)]
+
+
+def _several(
+    kind: Literal["counter", "gauge"],
+    name: str,
+    unit: str,
+    labels: tuple[str, ...],
+    meaning: str,
+    of: Callable[[ListSources], Values],
+) -> Instrument:
+    return Instrument(kind, name, unit, labels, meaning, lambda s: () if s.databases is None else of(s.databases))
 
 
 def _seconds(name: str, meaning: str, of: Callable[[Counts], Buckets]) -> Distribution:
@@ -215,33 +197,33 @@ INSTRUMENTS = (
         kind="counter",
         name="relay.jobs.discarded",
         unit="{job}",
-        labels=_REASON,
+        labels=(*_DATABASE, *_REASON),
         meaning="Jobs that a rule discarded unsent: expired, superseded or filtered.",
-        values=_discarded,
+        of_outbox=_discarded,
     ),
     Instrument(
         kind="counter",
         name="relay.attempts.failed",
         unit="{attempt}",
-        labels=("destination", "error_class"),
+        labels=("database", "destination", "error_class"),
         meaning="Failed attempts by error class, as in outbox.attempt.",
-        values=_failed,
+        of_outbox=_failed,
     ),
     Instrument(
         kind="counter",
         name="relay.leases.lost",
         unit="{lease}",
-        labels=(),
+        labels=_DATABASE,
         meaning="Leases that were lost to another claim before they were renewed.",
-        values=lambda s: [((), s.leases_lost())],
+        of_outbox=lambda s: [((), s.leases_lost())],
     ),
     Instrument(
         kind="counter",
         name="relay.lanes.healed",
         unit="{lane}",
-        labels=(),
+        labels=_DATABASE,
         meaning="Stranded lanes that were repaired; each one is a bug.",
-        values=lambda s: [((), s.lanes_healed())],
+        of_outbox=lambda s: [((), s.lanes_healed())],
     ),
     Instrument(
         kind="counter",
@@ -249,39 +231,39 @@ INSTRUMENTS = (
         unit="{event}",
         labels=(),
         meaning="Events of the relay that could not be written.",
-        values=lambda s: [((), s.tally.events_lost)],
+        values=lambda s: [((), s.events_lost())],
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.jobs",
         unit="{job}",
-        labels=("outcome",),
+        labels=("database", "outcome"),
         meaning="Jobs of all endpoints that were delivered, dead or discarded.",
-        values=_endpoint_jobs,
+        of_outbox=_endpoint_jobs,
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.attempts.failed",
         unit="{attempt}",
-        labels=("error_class",),
+        labels=("database", "error_class"),
         meaning="Failed attempts at all endpoints by error class, probes included.",
-        values=lambda s: [((error_class,), number) for error_class, number in s.tally.endpoints.failed.items()],
+        of_outbox=lambda s: [((error_class,), number) for error_class, number in s.tally.endpoints.failed.items()],
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.unusable",
         unit="{endpoint}",
-        labels=(),
+        labels=_DATABASE,
         meaning="Times that an endpoint had due jobs but could not be used, most often for lack of its key.",
-        values=lambda s: [((), s.endpoints_unusable())],
+        of_outbox=lambda s: [((), s.endpoints_unusable())],
     ),
     Instrument(
         kind="gauge",
         name="relay.endpoint.cached",
         unit="{endpoint}",
-        labels=(),
+        labels=_DATABASE,
         meaning="Endpoints that this replica has loaded.",
-        values=lambda s: [((), s.endpoints_cached())],
+        of_outbox=lambda s: [((), s.endpoints_cached())],
     ),
     _slots("relay.slots.used", "Requests in flight.", lambda s: s.used),
     _slots("relay.slots.limit", "Maximum number of requests in flight: max_in_flight.", lambda s: s.limit),
@@ -325,9 +307,11 @@ INSTRUMENTS = (
         kind="gauge",
         name="relay.loop.behind",
         unit="s",
-        labels=("loop",),
+        labels=("database", "loop"),
         meaning="Seconds since the loop made progress; a planned pause counts as progress.",
-        values=_loops,
+        of_outbox=_loops,
+        values=lambda s: [(("", *labels), behind_s) for labels, behind_s in _loops(s)],
+        combine=max,
     ),
     Instrument(
         kind="gauge",
@@ -341,25 +325,27 @@ INSTRUMENTS = (
         kind="gauge",
         name="relay.listen.connected",
         unit="",
-        labels=(),
+        labels=_DATABASE,
         meaning="1 while LISTEN works, 0 while jobs are found only by polling. Absent if replica.notify is off.",
-        values=_listening,
+        of_outbox=_listening,
+        combine=min,
     ),
     Instrument(
         kind="counter",
         name="relay.listen.failures",
         unit="{connection}",
-        labels=(),
+        labels=_DATABASE,
         meaning="Connections for LISTEN that failed or were lost.",
-        values=lambda s: [((), s.listen_failures())],
+        of_outbox=lambda s: [((), s.listen_failures())],
     ),
     Instrument(
         kind="gauge",
         name="relay.clock.offset",
         unit="s",
-        labels=(),
+        labels=_DATABASE,
         meaning="Seconds by which this replica's clock is ahead of the database's.",
-        values=_clock_offset,
+        of_outbox=_clock_offset,
+        combine=lambda one, other: max(one, other, key=abs),
     ),
     Instrument(
         kind="gauge",
@@ -370,7 +356,10 @@ INSTRUMENTS = (
         values=lambda _: [((__version__,), 1.0)],
     ),
     _sampled("relay.backlog.due", "{job}", _DESTINATION, "Jobs that are due."),
-    _sampled("relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, since its insert or its run_at."),
+    replace(
+        _sampled("relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, since its insert or its run_at."),
+        of_others=_age_unless_paused,
+    ),
     _sampled("relay.backlog.later", "{job}", _DESTINATION, "Jobs that wait for a retry or for their run_at."),
     _sampled("relay.backlog.blocked", "{job}", _DESTINATION, "Jobs that wait for an earlier job of their entity."),
     _sampled("relay.dead.letters", "{job}", _DESTINATION, "Dead letters."),
@@ -394,9 +383,43 @@ INSTRUMENTS = (
         kind="gauge",
         name="relay.sample.age",
         unit="s",
-        labels=(),
+        labels=_DATABASE,
         meaning="Age of the sample, which has the gauges that need a database query.",
-        values=lambda s: [((), s.sample_age_s())],
+        of_outbox=lambda s: [((), s.sample_age_s())],
+        combine=max,
+    ),
+    _several(
+        "gauge",
+        "relay.databases",
+        "{database}",
+        ("state",),
+        "Named and listed databases, by their state at this replica.",
+        lambda s: [((state,), number) for state, number in s.states().items()],
+    ),
+    # Every database has this one series, however many there are: the alert compares the replicas for each of them.
+    _several(
+        "gauge",
+        "relay.database.looked.age",
+        "s",
+        _DATABASE,
+        "Seconds since this replica last looked for jobs in the database; infinite if it never has.",
+        lambda s: [((name,), age_s) for name, age_s in s.looked_age_s().items()],
+    ),
+    _several(
+        "gauge",
+        "relay.database.list.faults",
+        "{fault}",
+        ("reason",),
+        "For `list`, 1 while the list of databases cannot be read or used; for `row`, its refused rows.",
+        lambda s: [(("list",), float(s.unusable())), (("row",), s.refused_rows())],
+    ),
+    _several(
+        "counter",
+        "relay.databases.abandoned",
+        "{database}",
+        (),
+        "Databases that left the list or the configuration with unfinished jobs, or whose jobs could not be counted.",
+        lambda s: [((), s.abandoned())],
     ),
 )
 

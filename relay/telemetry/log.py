@@ -59,7 +59,8 @@ def _event(record: logging.LogRecord) -> tuple[str, dict[str, object]]:
     """Returns the name and the fields of a record's event."""
     if record.name == _LOG.name:
         return record.getMessage(), getattr(record, "fields", {})
-    return "library", {"logger": record.name, "text": without_credentials(record.getMessage())}
+    database = {"database": DATABASE.get()} if DATABASE.get() else {}
+    return "library", {**database, "logger": record.name, "text": without_credentials(record.getMessage())}
 
 
 def _traceback(fault: BaseException) -> str:

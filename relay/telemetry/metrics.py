@@ -21,7 +21,7 @@ from opentelemetry.sdk.metrics.export import (
 from relay import __version__
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
 from relay.telemetry.providers import close, resource
-from relay.telemetry.series import Series
+from relay.telemetry.series import Series, labelled
 from relay.telemetry.tally import Buckets
 
 _SCOPE = "relay"
@@ -46,9 +46,7 @@ class Metrics:
 
 def _create(meter: Meter, each: Instrument, series: Series) -> None:
     def observe(_options: CallbackOptions) -> Iterable[Observation]:
-        return [
-            Observation(value, dict(zip(each.labels, labels, strict=True))) for labels, value in series.values(each)
-        ]
+        return [Observation(value, labelled(each.labels, labels)) for labels, value in series.values(each)]
 
     create = meter.create_observable_counter if each.kind == "counter" else meter.create_observable_gauge
     create(each.name, [observe], each.unit, each.meaning)
@@ -57,7 +55,7 @@ def _create(meter: Meter, each: Instrument, series: Series) -> None:
 def _metric(each: Distribution, series: Series, began_ns: int) -> Metric:
     now_ns = time.time_ns()
     points = [
-        _point(dict(zip(each.labels, labels, strict=True)), buckets, began_ns, now_ns)
+        _point(labelled(each.labels, labels), buckets, began_ns, now_ns)
         for labels, buckets in series.distributions(each)
     ]
     return Metric(each.name, each.meaning, each.unit, Histogram(points, AggregationTemporality.CUMULATIVE))

@@ -3,11 +3,12 @@
 OpenTelemetry's exporter is not used, since it takes 40 µs a line, and each destination has 80 lines.
 """
 
+import math
 from collections.abc import Iterator
 from itertools import accumulate
 
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
-from relay.telemetry.series import Series
+from relay.telemetry.series import Series, labelled
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -40,7 +41,7 @@ def _family(each: Instrument | Distribution, samples: Iterator[str]) -> Iterator
 def _samples(each: Instrument, series: Series) -> Iterator[str]:
     name = name_of(each)
     for labels, value in series.values(each):
-        yield f"{name}{_braced(each.labels, labels)} {float(value)}"
+        yield f"{name}{_braced(each.labels, labels)} {'+Inf' if value == math.inf else float(value)}"
 
 
 def _buckets(each: Distribution, series: Series) -> Iterator[str]:
@@ -55,6 +56,6 @@ def _buckets(each: Distribution, series: Series) -> Iterator[str]:
 
 
 def _braced(names: tuple[str, ...], values: tuple[str, ...]) -> str:
-    # The values are names of destinations, fixed words and the version, so none needs escaping.
-    each = ",".join([f'{name}="{value}"' for name, value in zip(names, values, strict=True)])
+    # The values are names of databases and destinations, fixed words and the version, so none needs escaping.
+    each = ",".join([f'{name}="{value}"' for name, value in labelled(names, values).items()])
     return f"{{{each}}}" if each else ""

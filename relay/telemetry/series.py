@@ -1,59 +1,57 @@
-"""Limits the number of time series: destinations beyond a maximum are added up.
+"""Limits the number of time series: destinations and databases beyond a maximum are added up.
 
-This bounds the cost of a scrape, and what Prometheus stores, however many destinations there are.
+This bounds the cost of a scrape, and what Prometheus stores, however many of them there are.
 """
 
-from collections.abc import Iterable
+import threading
 
-from relay.telemetry.instruments import Distribution, Distributions, Instrument, Sources, Values
+from relay.telemetry.databases import OTHERS, Databases
+from relay.telemetry.instruments import Distribution, Distributions, Instrument, Values
+from relay.telemetry.sources import Sources
 from relay.telemetry.tally import Buckets
-
-# A destination cannot have this name.
-OTHERS = "(others)"
 
 
 class Series:
-    """The time series from `sources`. Only the first `most` destinations that appear have series of their own."""
+    """The time series from `sources`. Any thread may read them.
 
-    def __init__(self, sources: Sources, most: int) -> None:
+    Only the first `most` destinations that appear, and `most_databases` databases, have series of their own.
+    """
+
+    def __init__(self, sources: Sources, most: int, most_databases: int = 0) -> None:
         self._sources = sources
         self._most = most
         self._named: set[str] = set()
+        self._databases = Databases(sources.outboxes, most_databases)
+        self._lock = threading.Lock()
 
     def values(self, each: Instrument) -> Values:
-        """Returns the values of a counter or a gauge with their labels."""
-        values = each.values(self._sources)
-        if "destination" not in each.labels:
-            return values
+        """Returns the values of a counter or a gauge with their labels. The label `database` may be empty."""
         bounded: dict[tuple[str, ...], float] = {}
-        for (destination, *rest), value in values:
-            labels = (self._name(destination), *rest)
-            bounded[labels] = each.combine(bounded[labels], value) if labels in bounded else value
+        with self._lock:
+            for all_labels, value in (*self._databases.values(each), *each.values(self._sources)):
+                labels = self._bounded(each, all_labels)
+                bounded[labels] = each.combine(bounded[labels], value) if labels in bounded else value
         return bounded.items()
 
     def distributions(self, each: Distribution) -> Distributions:
         """Returns the values of a histogram with their labels."""
-        values = each.values(self._sources.tally)
-        if "destination" not in each.labels:
-            return values
         bounded: dict[tuple[str, ...], list[Buckets]] = {}
-        for (destination,), buckets in values:
-            bounded.setdefault((self._name(destination),), []).append(buckets)
-        return [(labels, _sum(several)) for labels, several in bounded.items()]
+        with self._lock:
+            for labels, buckets in self._databases.distributions(each):
+                bounded.setdefault(self._bounded(each, labels), []).append(buckets)
+        return [(labels, Buckets.total(several)) for labels, several in bounded.items()]
 
-    def _name(self, destination: str) -> str:
-        if destination not in self._named:
+    def _bounded(self, each: Instrument | Distribution, labels: tuple[str, ...]) -> tuple[str, ...]:
+        if "destination" not in each.labels:
+            return labels
+        place = each.labels.index("destination")
+        if labels[place] not in self._named:
             if len(self._named) >= self._most:
-                return OTHERS
-            self._named.add(destination)
-        return destination
+                return (*labels[:place], OTHERS, *labels[place + 1 :])
+            self._named.add(labels[place])
+        return labels
 
 
-def _sum(several: Iterable[Buckets]) -> Buckets:
-    first, *others = several
-    if not others:
-        return first
-    total = Buckets(first.bounds)
-    total.counts = [sum(counts) for counts in zip(*(each.counts for each in (first, *others)), strict=True)]
-    total.sum = sum(each.sum for each in (first, *others))
-    return total
+def labelled(names: tuple[str, ...], values: tuple[str, ...]) -> dict[str, str]:
+    """Returns the labels of a series. A single database has no name, and so no label."""
+    return {name: value for name, value in zip(names, values, strict=True) if value or name != "database"}

@@ -58,6 +58,16 @@ class Buckets:
         self.counts[bisect_left(self.bounds, value)] += 1
         self.sum += value
 
+    @staticmethod
+    def total(several: Sequence["Buckets"]) -> "Buckets":
+        """Returns the sum of histograms that have the same bounds."""
+        if len(several) == 1:
+            return several[0]
+        total = Buckets(several[0].bounds)
+        total.counts = [sum(counts) for counts in zip(*(each.counts for each in several), strict=True)]
+        total.sum = math.fsum(each.sum for each in several)
+        return total
+
 
 @dataclass(slots=True)
 class Counts:

@@ -36,6 +36,7 @@ from relay.model.destination import Destination
 from relay.model.discard import Discarded
 from relay.model.endpoint import is_endpoint
 from relay.rules.request import valid_traceparent, valid_tracestate
+from relay.telemetry.log import DATABASE
 from relay.telemetry.providers import close, resource
 from relay.telemetry.variables import batch_size
 
@@ -66,6 +67,7 @@ class Traces:
         for job in jobs:
             attributes: Attributes = {
                 **_operation("settle", "discard"),
+                **_database(DATABASE.get()),
                 "messaging.destination.name": job.destination,
                 "messaging.message.id": str(job.id),
                 "outbox.topic": job.topic,
@@ -99,7 +101,7 @@ class Traces:
     def _batch(self, operation: dict[str, str], jobs: int, since_s: float) -> None:
         ended_ns = time.time_ns()
         began_ns = ended_ns - int((time.monotonic() - since_s) * 1e9)
-        attributes: Attributes = {**operation, "messaging.batch.message_count": jobs}
+        attributes: Attributes = {**operation, **_database(DATABASE.get()), "messaging.batch.message_count": jobs}
         name = operation["messaging.operation.name"]
         self._tracer.start_span(name, _ROOT, SpanKind.CLIENT, attributes, start_time=began_ns).end(ended_ns)
 
@@ -200,6 +202,7 @@ def _attributes(job: Job, destination: Destination) -> Attributes:
     address, port, scheme = _server(destination.url)
     return {
         **_operation("send", "deliver"),
+        **_database(job.database),
         "messaging.destination.name": destination.name,
         "messaging.message.id": str(job.id),
         "messaging.message.body.size": len(job.body),
@@ -218,6 +221,10 @@ def _server(url: str) -> tuple[str, int, str]:
     """Returns host, port and scheme. The rest of a URL is left out, since even a path may be a secret."""
     parts = urlsplit(url)
     return parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80), parts.scheme
+
+
+def _database(name: str) -> dict[str, str]:
+    return {"outbox.database": name} if name else {}
 
 
 def _operation(kind: str, name: str) -> dict[str, str]:

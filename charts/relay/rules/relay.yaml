@@ -1,6 +1,7 @@
 # The alerts of the relay. docs/operate/alerts.md says for each one what it means and what to do.
 # Every replica reports the same sampled gauges, so the rules take their maximum; they add up counters. Several relays
 # may share a Prometheus, and namespace and job identify them, so every rule keeps both labels.
+# A relay with several databases has the label database on what belongs to one of them, and the rules keep that too.
 groups:
   - name: relay
     rules:
@@ -16,53 +17,80 @@ groups:
           summary: Prometheus cannot scrape any replica{{ with $labels.job }} of {{ . }}{{ end }}; if none runs, no job is delivered
 
       - alert: RelayNoProgress
-        expr: max by (namespace, job, instance, loop) (relay_loop_behind_seconds) > 120
+        expr: max by (namespace, job, database, instance, loop) (relay_loop_behind_seconds) > 120
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: Loop {{ $labels.loop }} of {{ $labels.instance }} has made no progress for {{ $value | humanizeDuration }}
+          summary: Loop {{ $labels.loop }} of {{ $labels.instance }}{{ with $labels.database }} for database {{ . }}{{ end }} has made no progress for {{ $value | humanizeDuration }}
 
-      - alert: RelayBacklogOld
-        expr: |
-          max by (namespace, job, destination) (relay_backlog_age_seconds) > 300
-            unless on (namespace, job, destination) max by (namespace, job, destination) (relay_destination_paused) > 0
+      - alert: RelayDatabaseUnread
+        # One replica that looks is enough. One that has never looked reports +Inf, so a restart does not end the alert.
+        expr: min by (namespace, job, database) (relay_database_looked_age_seconds) > 120
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: No replica looks at database {{ $labels.database }}, so its jobs are not delivered
+
+      - alert: RelayDatabaseListFaulty
+        # It is critical because RelayDatabaseUnread says nothing about a database that the replicas do not know.
+        expr: max by (namespace, job, reason) (relay_database_list_faults) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: The oldest due job for {{ $labels.destination }} is {{ $value | humanizeDuration }} old
+          summary: A replica refuses {{ if eq $labels.reason "row" }}rows of {{ end }}the list of databases, so it may not know all that have jobs
 
-      - alert: RelayDeadLettersGrowing
-        expr: sum by (namespace, job, destination) (increase(relay_jobs_dead_total[15m])) > 0
+      - alert: RelayDatabaseLeftUnfinished
+        expr: sum by (namespace, job) (increase(relay_databases_abandoned_total[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: Jobs for {{ $labels.destination }} have become dead letters
+          summary: A database has left the list with unfinished jobs; the event database_left names it
+
+      - alert: RelayBacklogOld
+        # A pause in one of the databases of `(others)` must not hide the rest. Their age leaves paused ones out.
+        expr: |
+          max by (namespace, job, database, destination) (relay_backlog_age_seconds) > 300
+            unless on (namespace, job, database, destination)
+              max by (namespace, job, database, destination) (relay_destination_paused{database!="(others)"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The oldest due job for {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} is {{ $value | humanizeDuration }} old
+
+      - alert: RelayDeadLettersGrowing
+        expr: sum by (namespace, job, database, destination) (increase(relay_jobs_dead_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Jobs for {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} have become dead letters
 
       - alert: RelayLanesBlocked
         expr: |
-          max by (namespace, job, destination, reason) (relay_lanes_age_seconds{reason=~"backoff|dead"}) > 900
-            and on (namespace, job, destination, reason) max by (namespace, job, destination, reason) (relay_lanes_blocked) > 0
+          max by (namespace, job, database, destination, reason) (relay_lanes_age_seconds{reason=~"backoff|dead"}) > 900
+            and on (namespace, job, database, destination, reason) max by (namespace, job, database, destination, reason) (relay_lanes_blocked) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: Entities of {{ $labels.destination }} are blocked ({{ $labels.reason }}), one of them for {{ $value | humanizeDuration }}
+          summary: Entities of {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} are blocked ({{ $labels.reason }}), one of them for {{ $value | humanizeDuration }}
 
       - alert: RelayLeasesLost
-        expr: sum by (namespace, job) (increase(relay_leases_lost_total[15m])) + sum by (namespace, job) (increase(relay_jobs_fenced_total[15m])) > 0
+        expr: sum by (namespace, job, database) (increase(relay_leases_lost_total[15m])) + sum by (namespace, job, database) (increase(relay_jobs_fenced_total[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: Running replicas lost leases; receivers may get duplicates
+          summary: Running replicas lost leases{{ with $labels.database }} in database {{ . }}{{ end }}; receivers may get duplicates
 
       - alert: RelayLaneHealed
-        expr: sum by (namespace, job) (increase(relay_lanes_healed_total[15m])) > 0
+        expr: sum by (namespace, job, database) (increase(relay_lanes_healed_total[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: An entity was stranded, and has been repaired; this is a bug in the relay
+          summary: An entity{{ with $labels.database }} in database {{ . }}{{ end }} was stranded, and has been repaired; this is a bug in the relay
 
       - alert: RelayEventsLost
         expr: sum by (namespace, job) (increase(relay_events_lost_total[15m])) > 0
@@ -73,22 +101,24 @@ groups:
 
       - alert: RelayEndpointsUnusable
         # Its cause is the operator's configuration, never a customer's outage.
-        expr: sum by (namespace, job) (increase(relay_endpoint_unusable_total[15m])) > 0
+        expr: sum by (namespace, job, database) (increase(relay_endpoint_unusable_total[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: A replica cannot use endpoints of tenants, most often for lack of their key; their jobs wait
+          summary: A replica cannot use endpoints of tenants{{ with $labels.database }} in database {{ . }}{{ end }}, most often for lack of their key; their jobs wait
 
       - alert: RelayEndpointsFailing
         # Either most active endpoints fail, or more tenants begin to fail than jobs are delivered: an endpoint that gets
         # no job cannot fail, and most may get none for hours. Fewer than five tenants can fail together by chance.
+        # All databases count together, since each may have a single tenant.
         expr: |
-          max by (namespace, job) (relay_tenants_failing) >= 5
+          sum by (namespace, job) (max by (namespace, job, database) (relay_tenants_failing)) >= 5
             and on (namespace, job)
-              max by (namespace, job) (relay_endpoints{state="failing"}) > max by (namespace, job) (relay_endpoints{state="active"})
-          or max by (namespace, job) (relay_tenants_newly_failing) >= 5
+              sum by (namespace, job) (max by (namespace, job, database) (relay_endpoints{state="failing"}))
+                > sum by (namespace, job) (max by (namespace, job, database) (relay_endpoints{state="active"}))
+          or sum by (namespace, job) (max by (namespace, job, database) (relay_tenants_newly_failing)) >= 5
             and on (namespace, job)
-              max by (namespace, job) (relay_tenants_newly_failing)
+              sum by (namespace, job) (max by (namespace, job, database) (relay_tenants_newly_failing))
                 > 3600 * sum by (namespace, job) (rate(relay_endpoint_jobs_total{outcome="delivered"}[5m]))
         for: 10m
         labels:
@@ -100,16 +130,16 @@ groups:
         # The dead rows come first: recurring entities can fall behind within minutes. The last part is for a sample
         # of an older replica, which names no holder.
         expr: |
-          max by (namespace, job, holder) (relay_vacuum_holder) > 5e4
-            or max by (namespace, job, holder) (relay_vacuum_holder) and on (namespace, job)
-              (max by (namespace, job) (relay_vacuum_held_seconds) > 900 or max by (namespace, job) (relay_vacuum_horizon) > 1e6)
-            or on (namespace, job)
-              (max by (namespace, job) (relay_vacuum_held_seconds) > 900 or max by (namespace, job) (relay_vacuum_horizon) > 1e6)
+          max by (namespace, job, database, holder) (relay_vacuum_holder) > 5e4
+            or max by (namespace, job, database, holder) (relay_vacuum_holder) and on (namespace, job, database)
+              (max by (namespace, job, database) (relay_vacuum_held_seconds) > 900 or max by (namespace, job, database) (relay_vacuum_horizon) > 1e6)
+            or on (namespace, job, database)
+              (max by (namespace, job, database) (relay_vacuum_held_seconds) > 900 or max by (namespace, job, database) (relay_vacuum_horizon) > 1e6)
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: Vacuum of the job table is held back{{ with $labels.holder }} by {{ . }}{{ end }}, so claims get slower; end the transaction or drop the slot, with the statement that `relay status` prints
+          summary: Vacuum of the job table{{ with $labels.database }} in database {{ . }}{{ end }} is held back{{ with $labels.holder }} by {{ . }}{{ end }}, so claims get slower; end the transaction or drop the slot, with the statement that `relay status` prints
 
       - alert: RelayBreakerOpen
         expr: max by (namespace, job, destination) (relay_breaker_state{reason=~"half_open|open"}) > 0
@@ -120,29 +150,29 @@ groups:
           summary: "{{ $labels.destination }} keeps failing: the circuit breaker of a replica is open, and it sends only probes"
 
       - alert: RelayDestinationPaused
-        expr: max by (namespace, job, destination) (relay_destination_paused) > 0
+        expr: max by (namespace, job, database, destination) (relay_destination_paused) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.destination }} is paused; its jobs wait"
+          summary: "{{ $labels.destination }} is paused{{ with $labels.database }} in database {{ . }}{{ end }}; its jobs wait"
 
       - alert: RelayUnroutedGrowing
-        expr: max by (namespace, job) (delta(relay_jobs_unrouted[15m])) > 0 or max by (namespace, job) (relay_jobs_unrouted) >= 5000 # counting stops there
+        expr: max by (namespace, job, database) (delta(relay_jobs_unrouted[15m])) > 0 or max by (namespace, job, database) (relay_jobs_unrouted) >= 5000 # counting stops there
         labels:
           severity: warning
         annotations:
-          summary: Producers insert jobs whose topic no destination subscribes to
+          summary: Producers insert jobs{{ with $labels.database }} in database {{ . }}{{ end }} whose topic no destination subscribes to
 
       - alert: RelayOrphanedJobs
         expr: |
-          max by (namespace, job, destination) (relay_jobs_orphaned) > 0
-            or max by (namespace, job, destination) (relay_backlog_due) > 0 unless on (namespace, job, destination) relay_slots_limit
+          max by (namespace, job, database, destination) (relay_jobs_orphaned) > 0
+            or max by (namespace, job, database, destination) (relay_backlog_due) > 0 unless on (namespace, job, destination) relay_slots_limit
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: Jobs wait for {{ $labels.destination }}, which is not registered, is retired, or is configured on no replica
+          summary: Jobs{{ with $labels.database }} in database {{ . }}{{ end }} wait for {{ $labels.destination }}, which is not registered, is retired, or is configured on no replica
 
       - alert: RelayConfigurationRefused
         expr: max by (namespace, job) (relay_config_outdated) > 0
@@ -154,24 +184,24 @@ groups:
 
       - alert: RelayReplicasDisagree
         # The gauge has waited for the end of a rollout. The range bridges samples by older replicas, which lack it.
-        expr: max by (namespace, job, destination) (max_over_time(relay_destination_disagreement[5m])) > 0
+        expr: max by (namespace, job, database, destination) (max_over_time(relay_destination_disagreement[5m])) > 0
         labels:
           severity: critical
         annotations:
-          summary: Replicas have different URLs or signing secrets for {{ $labels.destination }}, and split its jobs between them
+          summary: Replicas have different URLs or signing secrets for {{ $labels.destination }}, and split its jobs{{ with $labels.database }} in database {{ . }}{{ end }} between them
 
       - alert: RelayPollingOnly
-        expr: min by (namespace, job) (relay_listen_connected) < 1
+        expr: min by (namespace, job, database) (relay_listen_connected) < 1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: A replica cannot receive NOTIFY; new jobs wait until it polls
+          summary: A replica cannot receive NOTIFY{{ with $labels.database }} from database {{ . }}{{ end }}; new jobs wait until it polls
 
       - alert: RelayClockDiffers
-        expr: max by (namespace, job) (abs(relay_clock_offset_seconds)) > 60
+        expr: max by (namespace, job, database) (abs(relay_clock_offset_seconds)) > 60
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: The clocks of a replica and of the database differ by more than a minute
+          summary: The clocks of a replica and of {{ with $labels.database }}database {{ . }}{{ else }}the database{{ end }} differ by more than a minute

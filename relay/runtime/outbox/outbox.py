@@ -49,6 +49,8 @@ class Outbox:
         self._process = process
         # A copy, so that the process keeps no watcher of a database that has left.
         self._destinations = ServedDestinations(process.destinations.values())
+        #: What this replica has done with its jobs. Every outbox has a new one, which it adds to outbox.traffic.
+        self.tally = tally
         tally.add(self._destinations)
         self._destinations.watch(tally.add)
         #: Set when the connection string may lead to another server than before.

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from relay.operator.traffic import percentile
-from relay.telemetry.instruments import Slots
+from relay.telemetry.sources import Slots
 from relay.telemetry.tally import Tally
 
 MINUTES = 60

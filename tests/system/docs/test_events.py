@@ -134,9 +134,9 @@ def translate(receiver: Receiver, monkeypatch: pytest.MonkeyPatch) -> Iterator[T
     exec(snippet(PAGE, "translate"), program)  # noqa: S102
     client = program["app"].test_client()
 
-    async def send(service: str, data: dict[str, object], topic: str = "relay.job.dead") -> Any:
+    async def send(service: str, data: dict[str, object], topic: str = "relay.job.dead", database: str = "") -> Any:
         body = json.dumps({"type": topic, "destination": "billing", "data": data}).encode()
-        job = Job(1, "ops", topic, "billing", "key", "application/json", body, {}, 1, 1)
+        job = Job(1, "ops", topic, "billing", "key", "application/json", body, {}, 1, 1, database=database)
         destination = Destination("ops", "http://ops.example/", secrets=(secret_bytes(SECRET),))
         signed = dict(headers(job, destination, int(time.time())))
         return await asyncio.to_thread(client.post, f"/{service}", data=body, headers=signed)
@@ -152,6 +152,13 @@ async def test_the_receiver_translates_events_for_other_services(
     answer = await translate(service, {"why": "it works", "count": 0}, "relay.destination.recovered")
     assert answer.status_code == 204
     assert json.loads(receiver.arrivals[-1].body) == TRANSLATED[service]
+
+
+async def test_each_database_has_its_own_incident(translate: Translate, receiver: Receiver) -> None:
+    await translate("pagerduty", {}, "relay.destination.recovered", database="north")
+    sent = json.loads(receiver.arrivals[-1].body)
+    assert sent["dedup_key"] == "relay.destination.failing billing in north"
+    assert sent["payload"]["summary"] == "relay.destination.recovered billing in north"
 
 
 async def test_a_receivers_text_mentions_nobody_in_slack(translate: Translate, receiver: Receiver) -> None:

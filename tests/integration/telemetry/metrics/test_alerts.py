@@ -5,6 +5,7 @@ A replica is scraped twice, and promtool is told that each series goes on as it 
 
 import asyncio
 import json
+import math
 import re
 import subprocess
 import time
@@ -18,6 +19,8 @@ import yaml
 from aiohttp import web as http
 
 from relay.rules.census import outage
+from relay.telemetry.instruments import INSTRUMENTS
+from relay.telemetry.prometheus import name_of
 from tests.conftest import Connection
 from tests.integration.database.fleets import disagree
 from tests.integration.telemetry.metrics.scrape import Scrape, Web
@@ -29,6 +32,7 @@ from tests.unit.rules.test_census import NOTHING
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
 MINUTES = 60
+NEVER = " ".join(["Inf"] * (MINUTES + 1))
 # How Prometheus tells relays apart: neither label alone does.
 RELAY = {"namespace": "shop", "job": "relay"}
 OTHERS = ({"namespace": "shop", "job": "another"}, {"namespace": "bank", "job": "relay"})
@@ -70,7 +74,8 @@ class Course:
         for (name, labels), value in self.second.series.items():
             before = self.first.series.get((name, labels), 0.0)
             growth = (value - before) / self.seconds * 60 if goes_on(name) else 0.0
-            found.append(_series(name, {**dict(labels), **relay}, f"{value:.6f}{growth:+.6f}x{MINUTES}"))
+            values = NEVER if value == math.inf else f"{value:.6f}{growth:+.6f}x{MINUTES}"
+            found.append(_series(name, {**dict(labels), **relay}, values))
         return found
 
     def at_rest(self, relay: Mapping[str, str]) -> list[dict[str, str]]:
@@ -140,6 +145,11 @@ def of_relays(alerts: Collection[str], relays: Collection[Mapping[str, str]]) ->
 
 
 def panels(**chosen: str) -> list[str]:
+    """The expressions of the dashboard that have values with a single database."""
+    return [each for each in all_panels(**chosen) if "relay_database" not in each]
+
+
+def all_panels(**chosen: str) -> list[str]:
     """Every expression of the dashboard, with what Grafana puts in the place of its variables."""
     dashboard = json.loads(DASHBOARD.read_text())
     values = {
@@ -160,6 +170,7 @@ def test_every_alert_is_tested_here() -> None:
     assert alerts().keys() == TROUBLE | {
         "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
         "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable", "RelayEndpointsFailing",
+        "RelayDatabaseUnread", "RelayDatabaseListFaulty", "RelayDatabaseLeftUnfinished",
     }  # fmt: skip
 
 
@@ -372,6 +383,22 @@ async def test_each_relay_in_trouble_has_its_own_alerts(tmp_path: Path, troubled
     series = [each for relay in (RELAY, *OTHERS) for each in troubled.series(lambda _: True, relay)]
     expected = of_relays(TROUBLE, [RELAY, *OTHERS])
     assert await finds(tmp_path, series, {alerting("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+
+
+async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Path, troubled: Course) -> None:
+    labelled = tuple(name_of(each) + "{" for each in INSTRUMENTS if "database" in each.labels)
+    north, south = ({**RELAY, "database": name} for name in ("north", "south"))
+    series = [each for each in troubled.series(lambda _: True) if not each["series"].startswith(labelled)]
+    of_databases = troubled.series(lambda _: True, north) + troubled.at_rest(south)
+    series += [each for each in of_databases if each["series"].startswith(labelled)]
+    expected = [f'{{alertname="{name}", database="north"}}' for name in TROUBLE - {"RelayBreakerOpen"}]
+    expected += ['{alertname="RelayBreakerOpen"}', '{alertname="RelayDestinationPaused", database="south"}']
+    orphaned = ['{destination="elsewhere"}', '{destination="nobody"}']
+    found = {
+        alerting("|".join(TROUBLE), by="alertname, database"): expected,
+        alerting("RelayOrphanedJobs", by="destination"): orphaned,
+    }
+    assert await finds(tmp_path, series, found) == ""
 
 
 @pytest.mark.parametrize("other", OTHERS)

@@ -16,6 +16,8 @@ from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 from tests.support.table import until
 
+OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *DISTRIBUTIONS) if not each.name.startswith("relay.database")]
+
 
 def prometheus_name(name: str, unit: str, kind: str) -> str:
     """Returns the name of an instrument in Prometheus."""
@@ -182,7 +184,7 @@ async def test_promtool_accepts_the_page_and_it_has_every_metric(
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
     listed = {name for line in scrape.text.splitlines() if line.startswith("# TYPE") for name in [line.split()[2]]}
     listed.add("relay_vacuum_holder")  # has a series only while vacuum is held back
-    assert listed == {prometheus_name(each.name, each.unit, each.kind) for each in (*INSTRUMENTS, *DISTRIBUTIONS)}
+    assert listed == {prometheus_name(each.name, each.unit, each.kind) for each in OF_ONE_DATABASE}
 
 
 def test_concurrent_scrapes_have_each_series_once() -> None:

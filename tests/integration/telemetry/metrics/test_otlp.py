@@ -10,8 +10,8 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
 from opentelemetry.sdk import environment_variables
 
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from tests.conftest import Connection
+from tests.integration.telemetry.metrics.test_counts import OF_ONE_DATABASE
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 
@@ -91,7 +91,7 @@ async def test_a_collector_receives_every_metric(
     assert not point.HasField("min")
     # The holder has a series only while vacuum is held back.
     assert {"relay.vacuum.holder": "{row}"} | {name: metric.unit for name, metric in collector.metrics.items()} == {
-        each.name: each.unit for each in (*INSTRUMENTS, *DISTRIBUTIONS)
+        each.name: each.unit for each in OF_ONE_DATABASE
     }
     assert collector.resource["service.name"] == "outbox-relay"
     assert collector.resource["service.instance.id"].startswith("one-")

@@ -3,10 +3,10 @@
 import pytest
 
 from relay.telemetry import prometheus
-from relay.telemetry.instruments import Slots, Sources
 from relay.telemetry.series import Series
+from relay.telemetry.sources import Slots, Sources
 from relay.telemetry.tally import Gauge
-from tests.integration.telemetry.metrics.replica import at_rest
+from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
 from tests.integration.telemetry.metrics.scrape import Scrape
 from tests.integration.telemetry.metrics.test_cost import cpu_us
 
@@ -25,9 +25,10 @@ SAMPLE = [
 
 def scraped(most: int) -> Scrape:
     """Returns the page for three destinations with open breakers, of which `most` have series of their own."""
-    sources = at_rest(*NAMES, slots=[Slots(name, 1, 64, "open") for name in NAMES], sample=SAMPLE)
+    outbox = outbox_at_rest(*NAMES, sample=SAMPLE)
+    sources = serving({"": outbox}, [Slots(name, 1, 64, "open") for name in NAMES])
     for number, name in enumerate(NAMES, 1):
-        counts = sources.tally.of[name]
+        counts = outbox.tally.of[name]
         counts.delivered = number
         counts.failed["status"] = number
         for _ in range(number):

@@ -1,5 +1,6 @@
 """The events in the log: their format, and what they never contain."""
 
+import contextvars
 import io
 import json
 import logging
@@ -14,6 +15,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.pipeline.deliver import Deliverer
 from relay.telemetry import LogFormat, configure_logging, event, otlp
+from relay.telemetry.log import DATABASE
 from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.integration.telemetry.traces.collector import Collector
@@ -87,6 +89,14 @@ def test_library_messages_are_logged_without_credentials(monkeypatch: pytest.Mon
     line = json.loads(lines.getvalue())
     assert (line["event"], line["logger"]) == ("library", "some.library")
     assert line["text"] == "no http://…@host/path?… (again)"
+
+
+def test_a_library_message_names_the_database_of_its_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    lines, context = printed(monkeypatch, io.StringIO()), contextvars.copy_context()
+    context.run(DATABASE.set, "north")
+    context.run(logging.getLogger("some.library").warning, "of one database")
+    logging.getLogger("some.library").warning("of the process")
+    assert [json.loads(line).get("database") for line in lines.getvalue().splitlines()] == ["north", None]
 
 
 async def test_an_invalid_collector_header_is_logged_without_its_value(monkeypatch: pytest.MonkeyPatch) -> None:

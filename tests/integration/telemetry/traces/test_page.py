@@ -11,6 +11,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from relay.model.delivery import Answer, ErrorClass, Failure, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
+from relay.telemetry.log import DATABASE
 from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.support.pages import snippet, table
@@ -18,7 +19,7 @@ from tests.support.pages import snippet, table
 PAGE = "docs/operate/tracing.md"
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 JOB = Job(7, "shop", "t", "customer@secret.example", "key", "application/json", b"payload", {"X": "y"}, 1, 1,
-          traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE", tenant="acme")  # fmt: skip
+          traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE", tenant="acme", database="north")  # fmt: skip
 SHOP = Destination("shop", "https://user:password@shop.example/path-token?query-token")
 FAILED = Failure(ErrorClass.STATUS, "500 Internal Server Error", 0.1, 500)
 
@@ -28,10 +29,12 @@ async def spans() -> list[ReadableSpan]:
     exported = InMemorySpanExporter()
     traces = Traces(exported, replica="one")
     now_s = time.monotonic()
+    token = DATABASE.set("north")
     traces.claimed(0, now_s)
     traces.claimed(3, now_s)
     traces.settled(2, now_s)
     traces.discarded([Discarded(7, "shop", "t", "superseded", 8, TRACEPARENT, None)])
+    DATABASE.reset(token)
     with traces.attempt(JOB, SHOP) as attempt:
         attempt.record(Answer(500, {}, b"no"), Settlement(JOB, "pending", failure=FAILED))
     with pytest.raises(asyncio.CancelledError), traces.attempt(JOB, SHOP):

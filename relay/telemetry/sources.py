@@ -1,0 +1,82 @@
+"""What the metrics are read from. All functions here are fast and may be called from any thread."""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+from relay.telemetry.tally import Gauge, Tally
+
+
+@dataclass(frozen=True, slots=True)
+class Slots:
+    """The slots of one destination: how many are in use, how many there are, and the state of its circuit breaker."""
+
+    destination: str
+    used: int
+    limit: int
+    state: str
+
+
+@dataclass(frozen=True, slots=True)
+class Connections:
+    """The connections to receivers, and how many destinations are `waiting` in line for a slot of their `budget`."""
+
+    budget: int
+    busy: int
+    idle: int
+    waiting: int
+    waiting_handshakes: int
+    full_handshakes: int
+    resumed_handshakes: int
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OutboxSources:
+    """The values of one database while it is served. If it is served anew, it has new sources that count from 0.
+
+    `behind_s` returns for each loop by how many seconds it is late, `pool` the statistics of psycopg_pool.
+    """
+
+    tally: Tally
+    leases_lost: Callable[[], int]
+    lanes_healed: Callable[[], int]
+    behind_s: Callable[[], Iterable[tuple[str, float]]]
+    pool: Callable[[], Mapping[str, int]]
+    sample: Callable[[], Iterable[Gauge]]
+    sample_age_s: Callable[[], float]
+    listening: Callable[[], bool | None]
+    listen_failures: Callable[[], int]
+    clock_offset_s: Callable[[], float | None]
+    endpoints_cached: Callable[[], int] = int
+    endpoints_unusable: Callable[[], int] = int
+
+
+@dataclass(frozen=True, slots=True)
+class ListSources:
+    """The values of a relay that has several databases.
+
+    `states` returns the number of databases in each state, and `looked_age_s` for each database how long ago this
+    replica looked at it. `abandoned` returns how many have left with unfinished jobs.
+    """
+
+    states: Callable[[], Mapping[str, int]]
+    looked_age_s: Callable[[], Mapping[str, float]]
+    unusable: Callable[[], bool]
+    refused_rows: Callable[[], int]
+    abandoned: Callable[[], int]
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """The values of a replica.
+
+    `outboxes` returns every database by its name, with None for one that is not served. A single database has the name
+    "", and no `databases`. `behind_s` is for the loops that belong to no database.
+    """
+
+    outboxes: Callable[[], Mapping[str, OutboxSources | None]]
+    slots: Callable[[], Iterable[Slots]]
+    connections: Callable[[], Connections]
+    behind_s: Callable[[], Iterable[tuple[str, float]]]
+    outdated: Callable[[], bool]
+    events_lost: Callable[[], int]
+    databases: ListSources | None = None

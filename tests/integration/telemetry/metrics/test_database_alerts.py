@@ -1,0 +1,119 @@
+"""The alerts and the dashboard of a relay that has several databases."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from relay.telemetry.instruments import INSTRUMENTS
+from relay.telemetry.prometheus import name_of
+from tests.integration.telemetry.metrics.test_alerts import (
+    MINUTES,
+    NEVER,
+    RELAY,
+    _series,
+    alerting,
+    alerts,
+    all_panels,
+    finds,
+    firing,
+)
+
+LOOKED = "relay_database_looked_age_seconds"
+GROWING, FRESH = f"0+60x{MINUTES}", f"3x{MINUTES}"
+OF_A_DATABASE = {name_of(each) for each in INSTRUMENTS if "database" in each.labels}
+
+
+def of(name: str, database: str, values: str, **labels: str) -> dict[str, str]:
+    return _series(name, {**RELAY, "database": database, **labels}, values)
+
+
+async def test_a_database_is_unread_only_if_no_replica_looks_at_it(tmp_path: Path) -> None:
+    courses = {
+        "read": (FRESH, FRESH),
+        "read-by-one": (NEVER, FRESH),
+        "lost": (GROWING, GROWING),
+        "never-served": (NEVER, NEVER),
+        "lost-before-a-new-replica": (GROWING, f"_x{MINUTES - 1} Inf Inf"),
+        "just-listed": (f"_x{MINUTES - 1} Inf Inf",),
+        "left": ("0+60x50 stale",),
+    }
+    series = [
+        of(LOOKED, database, values, instance=str(replica))
+        for database, replicas in courses.items()
+        for replica, values in enumerate(replicas)
+    ]
+    series.append(of(LOOKED, "lost", FRESH, job="another"))
+    unread = [f'{{database="{name}"}}' for name in ("lost", "never-served", "lost-before-a-new-replica")]
+    assert await finds(tmp_path, series, {alerting("RelayDatabaseUnread", by="database"): unread}) == ""
+
+
+@pytest.mark.parametrize("reason", ["list", "row"])
+async def test_only_a_lasting_fault_of_the_list_makes_its_alert_fire(tmp_path: Path, reason: str) -> None:
+    series = [
+        _series("relay_database_list_faults", {**RELAY, "reason": reason}, f"1x{MINUTES}"),
+        _series("relay_database_list_faults", {"job": "brief", "reason": reason}, f"0x{MINUTES - 2} 1 1"),
+    ]
+    expected = {alerting("RelayDatabaseListFaulty", by="job, reason"): [f'{{job="relay", reason="{reason}"}}']}
+    assert await finds(tmp_path, series, expected) == ""
+
+
+async def test_a_database_that_left_with_jobs_makes_its_alert_fire(tmp_path: Path) -> None:
+    series = [_series("relay_databases_abandoned_total", RELAY, f"0x{MINUTES - 10} 1x10")]
+    assert await firing(tmp_path, series, {"RelayDatabaseLeftUnfinished"}, among="RelayDatabase.*") == ""
+
+
+async def test_a_pause_in_one_of_the_other_databases_hides_no_backlog(tmp_path: Path) -> None:
+    series = [
+        of(name, database, f"{value}x{MINUTES}", destination="shop")
+        for database in ("north", "(others)")
+        for name, value in (("relay_backlog_age_seconds", 900), ("relay_destination_paused", 1))
+    ]
+    expected = {alerting("RelayBacklogOld", by="database"): ['{database="(others)"}']}
+    assert await finds(tmp_path, series, expected) == ""
+
+
+@pytest.mark.parametrize(("databases", "fires"), [(4, False), (5, True)])
+async def test_failing_tenants_of_all_databases_count_together_but_once(
+    tmp_path: Path, databases: int, *, fires: bool
+) -> None:
+    series = [
+        each
+        for name in map(str, range(databases))
+        for replica in ("one", "two")
+        for each in (
+            of("relay_tenants_failing", name, f"1x{MINUTES}", instance=replica),
+            of("relay_endpoints", name, f"1x{MINUTES}", instance=replica, state="failing"),
+            of("relay_endpoints", name, f"0x{MINUTES}", instance=replica, state="active"),
+        )
+    ]
+    alert = "RelayEndpointsFailing"
+    assert await firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
+
+
+def test_every_alert_about_a_database_names_it() -> None:
+    about = {name: rule for name, rule in alerts().items() if OF_A_DATABASE & {*re.findall(r"relay_\w+", rule["expr"])}}
+    del about["RelayEndpointsFailing"]  # which is about the network of the replicas
+    assert len(about) > 10
+    for name, rule in about.items():
+        assert "$labels.database" in rule["annotations"]["summary"], name
+        assert not re.search(r"by \(namespace, job(?!, database)", rule["expr"]), name
+
+
+def test_the_variable_applies_to_exactly_the_metrics_that_have_the_label() -> None:
+    for panel in all_panels(database="chosen"):
+        for name, selector in re.findall(r"(relay_\w+)\{([^}]*)\}", panel):
+            assert ('database=~"chosen"' in selector) == (name in OF_A_DATABASE), panel
+
+
+async def test_panels_add_up_the_databases_and_not_the_replicas(tmp_path: Path) -> None:
+    counts = {name_of(each) for each in INSTRUMENTS if each.kind == "gauge" and each.unit in ("{job}", "{tenant}")}
+    series = [
+        of(name, database, f"{jobs}x{MINUTES}", instance=replica, destination="shop")
+        for name in counts
+        for database, jobs in (("north", 2), ("south", 3))
+        for replica in ("one", "two")
+    ]
+    shown = [each for each in all_panels() if counts & {*re.findall(r"relay_\w+", each)}]
+    assert len(shown) > 12
+    assert await finds(tmp_path, series, {f"sum({each}) == bool 5": ["{}"] for each in shown}) == ""

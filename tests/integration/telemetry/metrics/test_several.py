@@ -1,0 +1,139 @@
+"""What a replica with several databases shows in its metrics."""
+
+import asyncio
+import math
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.telemetry.instruments import INSTRUMENTS
+from relay.telemetry.prometheus import name_of
+from tests.integration.telemetry.metrics.scrape import Scrape, Web
+from tests.integration.telemetry.metrics.test_alerts import Course, alerting, all_panels, finds
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver, status
+from tests.support.replica import Installation
+from tests.system.runtime.several import Control, dbname, insert, named, run
+
+Several = Callable[..., dict[str, str]]
+LOOKED = "relay_database_looked_age_seconds"
+PASSWORD = "the-password-of-a-database"
+
+
+@pytest.fixture
+async def control(several: Several) -> Control:
+    control = Control(several("control")["control"])
+    await control.create()
+    return control
+
+
+def shop(receiver: Receiver) -> dict[str, dict[str, object]]:
+    return {"shop": {"url": receiver.url(), "topics": ["order.*"]}}
+
+
+def by(label: str, scrape: Scrape, metric: str) -> dict[str, float]:
+    """The values of a metric by one of its labels."""
+    return {dict(labels)[label]: value for (name, labels), value in scrape.series.items() if name == metric}
+
+
+def ever_looked_at(scrape: Scrape) -> set[str]:
+    return {name for name, age_s in by("database", scrape, LOOKED).items() if age_s < math.inf}
+
+
+async def test_each_database_has_its_own_values_and_one_that_is_never_served_its_alert(
+    tmp_path: Path, installation: Installation, web: Web, receiver: Receiver, several: Several
+) -> None:
+    dsns = several("north", "south", "west")
+    installation.environment["AWAY"] = make_conninfo(host="127.0.0.1", port=free_port(), password=PASSWORD)
+    databases = named(dsns)
+    databases["named"]["away"] = {"dsn": {"env": "AWAY"}}
+    installation.configure(shop(receiver), databases=databases, web={"metrics_databases": 1})
+    for jobs, dsn in enumerate(dsns.values(), 1):
+        await insert(dsn, jobs)
+        await insert(dsn, 10 * jobs, topic="unheard")
+    await installation.start()
+    scrape = await web.scraped(
+        lambda s: (
+            by("database", s, "relay_jobs_delivered_total") == {"north": 1, "(others)": 5}
+            and by("database", s, "relay_jobs_unrouted") == {"north": 10, "(others)": 50}
+            and ever_looked_at(s) == dsns.keys()
+            and set(by("database", s, "relay_listen_connected").values()) == {1}
+            and {state: n for state, n in by("state", s, "relay_databases").items() if n}
+            == {"served": 3, "unreachable": 1}
+        )
+    )
+    assert scrape.value("relay_attempt_duration_seconds_count", destination="shop") == 6
+    assert scrape.value("relay_slots_limit", destination="shop") == 64
+    assert scrape.value(LOOKED, database="away") == math.inf
+    assert PASSWORD not in scrape.text
+    assert {name_of(each) for each in INSTRUMENTS} - scrape.names <= {"relay_vacuum_holder"}
+    check = ["promtool", "check", "metrics"]
+    done = await asyncio.to_thread(subprocess.run, check, input=scrape.text.encode(), capture_output=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
+    expected = {alerting(by="alertname, database"): ['{alertname="RelayDatabaseUnread", database="away"}']}
+    expected |= {f"group({each})": ["{}"] for each in all_panels() if "relay_database" in each}
+    assert await finds(tmp_path, Course(scrape, scrape, 1).series(lambda _: False), expected) == ""
+
+
+async def test_the_age_of_a_database_grows_while_it_cannot_be_read(
+    installation: Installation, web: Web, receiver: Receiver, several: Several
+) -> None:
+    dsns = several("north", "south")
+    installation.configure(shop(receiver), databases=named(dsns), replica={"poll_s": 0.1, "idle_poll_s": 0.1})
+    await installation.start()
+    await web.scraped(lambda s: ever_looked_at(s) == dsns.keys())
+    south = dbname(dsns["south"])
+    await run(dsns["north"], f"ALTER DATABASE {south} ALLOW_CONNECTIONS false")
+    await run(dsns["north"], "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = %s", south)
+    scrape = await web.scraped(lambda s: s.value(LOOKED, database="south") > s.value(LOOKED, database="north") + 1)
+    assert scrape.value(LOOKED, database="south") < math.inf
+    await web.scraped(
+        lambda s: [s.value("relay_databases", state=each) for each in ("served", "unreachable")] == [1, 1]
+    )
+    await run(dsns["north"], f"ALTER DATABASE {south} ALLOW_CONNECTIONS true")
+    await web.scraped(lambda s: s.value(LOOKED, database="south") < 1)
+
+
+async def test_a_database_that_leaves_with_jobs_is_counted_and_loses_its_series(
+    installation: Installation, web: Web, receiver: Receiver, several: Several, control: Control
+) -> None:
+    dsns, receiver.answer = several("stays", "busy"), status(500)
+    for name, dsn in dsns.items():
+        await control.add(name, dsn)
+    installation.configure(shop(receiver), databases=control.section, defaults={"retry": {"base_s": 600, "cap_s": 600}})
+    await insert(dsns["busy"])
+    await installation.start()
+    await web.scraped(
+        lambda s: (
+            by("database", s, "relay_jobs_retried_total") == {"stays": 0, "busy": 1}
+            and s.value("relay_databases_abandoned_total") == 0
+        )
+    )
+    await control.remove("busy")
+    await web.scraped(lambda s: by("database", s, LOOKED).keys() == {"stays"})
+    scrape = await web.scraped(lambda s: s.value("relay_databases_abandoned_total") > 0)
+    assert scrape.value("relay_databases_abandoned_total") == 1
+    assert {dict(labels).get("database") for _, labels in scrape.series} == {None, "stays"}
+    assert scrape.value("relay_attempt_duration_seconds_count", destination="shop") == 1
+
+
+async def test_the_faults_of_the_list_are_counted_while_they_last(
+    installation: Installation, web: Web, receiver: Receiver, control: Control
+) -> None:
+    async def shown(**faults: int) -> Scrape:
+        return await web.scraped(lambda s: by("reason", s, "relay_database_list_faults") == faults)
+
+    installation.configure(shop(receiver), databases=control.section)
+    await installation.start()
+    await control.add('a "name"\n', control.dsn)
+    await control.add("Another", control.dsn)
+    assert "Another" not in (await shown(list=0, row=2)).text
+    await run(control.dsn, "DELETE FROM tenants")
+    await shown(list=0, row=0)
+    await run(control.dsn, "DROP TABLE tenants")
+    await shown(list=1, row=0)
+    await control.create()
+    await shown(list=0, row=0)
