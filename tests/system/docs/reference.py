@@ -56,6 +56,7 @@ _RULES = """\
 - The headers `Authorization` and `Cookie` must be given by reference.
 - `endpoints` requires `keys` and `topics`, and `collect_disabled_s` ≤ `discard_after_s`.
 - `portal.port` must differ from `web.port`.
+- `{database}` in a `key_suffix` requires `databases`.
 """
 
 _FILES = """\

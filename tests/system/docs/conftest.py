@@ -1,0 +1,40 @@
+"""Fixtures of the pages' tests."""
+
+from collections.abc import AsyncIterator
+
+import psycopg
+import pytest
+
+import outbox_receiver as outbox
+from tests.conftest import EMPTY
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+from tests.support.replica import SECRET
+from tests.system.docs.inbox import Inbox
+from tests.system.endpoints import tenants
+
+
+@pytest.fixture(scope="session")
+def _two_databases(postgres: Postgres, template: str) -> dict[str, str]:
+    return {name: postgres.create_database(f"{name}_of_pages", template=template) for name in ("north", "south")}
+
+
+@pytest.fixture
+def dsns(_two_databases: dict[str, str]) -> dict[str, str]:
+    """The empty, migrated databases north and south. Emptying them is much quicker than creating and removing them."""
+    for dsn in _two_databases.values():
+        with psycopg.connect(dsn, autocommit=True) as connection:
+            connection.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+            connection.execute(EMPTY)
+    return _two_databases
+
+
+@pytest.fixture
+async def inbox(database: str, receiver: Receiver) -> AsyncIterator[Inbox]:
+    """Answers the requests of `receiver`, from destinations and endpoints with the tests' usual secrets."""
+    async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
+        await connection.execute("SET search_path = pg_temp")
+        await connection.execute(outbox.SCHEMA.encode())
+        inbox = Inbox(connection, [SECRET, tenants.SECRET])
+        receiver.answer = inbox.answer
+        yield inbox

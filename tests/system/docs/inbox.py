@@ -1,0 +1,35 @@
+"""A receiver that is built on `outbox_receiver`, with `drop_older`."""
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from aiohttp import web
+
+import outbox_receiver as outbox
+from tests.conftest import Connection
+from tests.support.receiver import Arrival
+
+
+@dataclass
+class Inbox:
+    """`answer` is for a `Receiver`. `applied` has the `n` of each payload that had an effect, by entity key.
+
+    `refusal` returns the status for an event that is not to be processed, or None.
+    """
+
+    connection: Connection
+    secrets: Sequence[str]
+    first_database: str | None = None
+    refusal: Callable[[outbox.Event], int | None] = lambda _: None
+    applied: defaultdict[str | None, list[int]] = field(default_factory=lambda: defaultdict(list))
+
+    async def answer(self, arrival: Arrival) -> web.StreamResponse:
+        event = outbox.verify(arrival.headers, arrival.body, self.secrets)
+        if status := self.refusal(event):
+            return web.Response(status=status)
+        statement = outbox.psycopg(event, drop_older=True, first_database=self.first_database)
+        if await (await self.connection.execute(*statement)).fetchone():
+            self.applied[event.entity_key].append(json.loads(event.body)["n"])
+        return web.Response(status=204)
