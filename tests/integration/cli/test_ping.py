@@ -11,10 +11,10 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from tests.integration.cli.conftest import SECRETS, Connection, Relay, configure, rows
-from tests.integration.cli.several import Several, Shards, shards
+from tests.integration.cli.several import Shards, _second, dsns, shards
 from tests.support.receiver import Arrival, Receiver, status
 
-__all__ = ["shards"]  # a fixture
+__all__ = ["_second", "dsns", "shards"]  # fixtures
 
 
 def point_at(configured: Path, url: str) -> None:
@@ -51,8 +51,8 @@ async def test_a_dry_run_prints_the_request_without_credentials(
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 
 
-async def test_a_ping_names_the_chosen_database(shards: Shards, several: Several, receiver: Receiver) -> None:
-    shards.configure(several("north", "south"))
+async def test_a_ping_names_the_chosen_database(shards: Shards, dsns: dict[str, str], receiver: Receiver) -> None:
+    shards.configure(dsns)
     shards.file.write_text(shards.file.read_text().replace("http://127.0.0.1:9/hook", receiver.url()))
     assert "\nRelay-Database: north\n" in (await shards("ping", "billing", "--database", "north", "--dry-run")).out
     assert (await shards("ping", "billing", "--database", "south")).code == 0
