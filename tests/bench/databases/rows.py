@@ -6,7 +6,7 @@ import signal
 import statistics
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import cycle
 
 from tests.bench import cpu
@@ -56,6 +56,8 @@ async def deliveries(site: Site, plan: Plan) -> Turns:
 
 async def cpu_time(site: Site, plan: Plan) -> Turns:
     """Jobs for each second of a replica's CPU time with one database, now and in the earlier release."""
+    # Its must is close to 1, and short turns are hit less unequally by a change in the machine's speed.
+    plan = replace(plan, jobs=plan.jobs // 4, turns=2 * plan.turns - 1)
     async with site.side() as now, site.side(before=True) as before:
         turns = await _drains(site, plan, {"this tree": now, "the earlier release": before})
     return [(1000 / ours.client_ms, 1000 / other.client_ms) for ours, other in turns]
