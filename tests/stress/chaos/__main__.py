@@ -9,28 +9,35 @@ each must have discarded jobs, only such to which it applied, and never an entit
 all of PostgreSQL at once, with claims that are not on its disk; in a minute it must have forgotten some, or the run
 shows nothing of that. Tenants add, change, pause, disable and delete endpoints all the while: an event reaches exactly
 the endpoints that its INSERT could see, signed with their own secrets, and never at a URL that was replaced before.
+
+With `DATABASES=6` the replicas serve so many databases on three servers (several.py), all of this holds in each, and
+nothing passes from one to another (database_oracle.py).
+
 Exit code 1 and the reasons, if not.
 """
 
 import argparse
 import asyncio
+import contextlib
 import json
 import random
 import shutil
 import sys
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from psycopg import AsyncConnection
 
-from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.chaos import oracle, rules, tenant_oracle, tenants
+from tests.stress.chaos import database_oracle, oracle, rules, tenant_oracle, tenants
+from tests.stress.chaos.databases import Member, Server
 from tests.stress.chaos.drain import drained
 from tests.stress.chaos.faults import Faults
 from tests.stress.chaos.fleet import Fleet
-from tests.stress.chaos.producers import LOCKED, LOOSE, Producer, RuledProducer
+from tests.stress.chaos.listing import Listing
 from tests.stress.chaos.receiver import Receiver
-from tests.stress.chaos.sampler import Sampler
+from tests.stress.chaos.several import FaultsOfSeveral
 from tests.support.postgres import Postgres
 
 REPLICAS = ["replica-a", "replica-b", "replica-c"]
@@ -43,76 +50,86 @@ RECLAIM_S = 4.0
 DRAIN_S, GRACE_S = 10.5, 21
 # A crash is to find claims that are in memory alone: the log's writer would write them within 0.2 s.
 SERVER = {"fsync": "off", "wal_writer_delay": "10s"}
+SERVERS = 3
 TELLING_S = 60
+# Several databases get fewer slots, so that they compete for them.
+MAX_IN_FLIGHT, SHARED_IN_FLIGHT = 16, 10
+# Each further database slows the producers of all, so that the load stays below that of a single one.
+REST_S = 0.15
+OF_SEVERAL = {"database": {"connect_timeout_s": 5}, "retention": {"sweep_s": 1}}
+BUGS = ("lane_healed", "loop_crashed", "attempt_crashed", "page_crashed")
 
 
-async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> oracle.Verdict:
-    """One run; the verdict."""
-    dsn = postgres.create_database("chaos")
-    await migrate(dsn, endpoints=True)
-    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        for file in ("history.sql", "changes.sql", "tenants.sql"):
-            await connection.execute((Path(__file__).parent / file).read_bytes())
-        for key in LOCKED + LOOSE:
-            await connection.execute(b"INSERT INTO chaos.entity VALUES (%s)", (key,))
-    receiver = Receiver(seed, hang_s=1.3 * DEADLINE_S, slow_s=SLOW_S)
-    runner = await receiver.start()
-    fleet = Fleet(
-        sandbox, dsn, receiver.port, REPLICAS,
+def fleet_of(sandbox: Sandbox, dsn: str, port: int, max_in_flight: int, **groups: Mapping[str, object]) -> Fleet:
+    """The replicas, with all destinations of the run."""
+    return Fleet(
+        sandbox, dsn, port, REPLICAS,
         replica={"lease_s": LEASE_S, "drain_s": DRAIN_S, "termination_grace_s": GRACE_S},
-        defaults={"deadline_s": DEADLINE_S, "failing_after_s": 0.5, "blocked_after_s": 1},
+        defaults={
+            "deadline_s": DEADLINE_S, "failing_after_s": 0.5, "blocked_after_s": 1, "max_in_flight": max_in_flight,
+        },
         endpoints={**tenants.SETTINGS, "deadline_s": DEADLINE_S},
         destinations={"events": {
-            "url": f"http://127.0.0.1:{receiver.port}/events", "topics": ["relay.*"], "on_dead": "skip",
+            "url": f"http://127.0.0.1:{port}/events", "topics": ["relay.*"], "on_dead": "skip",
             "secrets": [{"env": "CHAOS_SECRET"}],
         }, rules.NAME: {
-            "url": f"http://127.0.0.1:{receiver.port}/{rules.NAME}", "topics": ["state", "note"],
+            "url": f"http://127.0.0.1:{port}/{rules.NAME}", "topics": ["state", "note"],
             "secrets": [{"env": "CHAOS_SECRET"}], "max_age_s": rules.MAX_AGE_S, **rules.SETTINGS,
         }},
+        **groups,
     )  # fmt: skip
+
+
+async def run(sandbox: Sandbox, servers: list[Server], databases: int, seconds: int, seed: int) -> oracle.Verdict:
+    """One run; the verdict."""
+    await asyncio.gather(*(server.prepare() for server in servers))
+    receiver = Receiver(seed, hang_s=1.3 * DEADLINE_S, slow_s=SLOW_S)
+    runner = await receiver.start()
+    make = partial(Member, seed=seed, port=receiver.port, rest_s=REST_S * (databases - 1))
+    how = {"receiver": receiver, "seed": f"{seed}-faults", "freeze_s": LEASE_S + RECLAIM_S}
+    if databases == 1:
+        members = [make("", servers[0])]
+        await members[0].create()
+        max_in_flight, fleet = MAX_IN_FLIGHT, fleet_of(sandbox, members[0].dsn, receiver.port, MAX_IN_FLIGHT)
+        faults = Faults(members, fleet, **how)
+    else:
+        listing = Listing(servers, make)
+        await listing.begin(databases)
+        members, max_in_flight = listing.members, SHARED_IN_FLIGHT
+        fleet = fleet_of(sandbox, "", receiver.port, max_in_flight, databases=listing.settings, **OF_SEVERAL)
+        faults = FaultsOfSeveral(listing, servers, fleet, **how)
     await fleet.sync()
     for name in REPLICAS:
         await fleet.start(name)
-    customers = tenants.Customers(dsn, f"{seed}-customers", receiver.port)
-    of_tenants = tenants.TenantProducer(dsn, f"{seed}-tenants")
-    producers = [*(Producer(dsn, f"{seed}-{n}") for n in range(4)), RuledProducer(dsn, f"{seed}-rules"), of_tenants]
-    faults = Faults(postgres, dsn, fleet, receiver, f"{seed}-faults", freeze_s=LEASE_S + RECLAIM_S)
-    sampler = Sampler(dsn)
-    async with asyncio.TaskGroup() as group:
-        group.create_task(sampler.run())
-        for producer in (*producers, customers):
-            group.create_task(producer.run())
-        await faults.run(seconds)
-        # Each commit writes the claims before it to the disk, so with fewer commits a crash forgets one sooner.
-        customers.stopping = of_tenants.stopping = True
-        if seconds >= TELLING_S:
-            await faults.crash_until_a_claim_is_forgotten()
-        sampler.stopping = True
-        for producer in producers:
-            producer.stopping = True
+    for member in members:
+        member.start()
+    await faults.run(seconds)
+    # Each commit writes the claims before it to the disk, so with fewer commits a crash forgets one sooner.
+    for member in members:
+        member.customers.stopping = member.of_tenants.stopping = True
+    # The commits of other databases would write the claims too.
+    must_forget = seconds >= TELLING_S and databases == 1
+    if must_forget:
+        await faults.crash_until_a_claim_is_forgotten()
+    await asyncio.gather(*(member.stop() for member in members))
     receiver.calm = True
-    await customers.resume_all()
+    verdict = oracle.Verdict(seed, kills=faults.kills, crashes=faults.crashes, forgotten_claims=faults.forgotten_claims)
     # Half of the runs redrive the dead first; the others end with lanes standing.
-    finished = await drained(dsn, redrives=random.Random(f"{seed}-drain").random() < 0.5)
+    redrives = random.Random(f"{seed}-drain").random() < 0.5
+    await asyncio.gather(*(_drain(each, verdict, redrives=redrives) for each in members))
+    pages = await faults.conclude(verdict) if isinstance(faults, FaultsOfSeveral) else []
     # A replica may write an event at any time, which would arrive while the oracle reads.
     await fleet.stop()
-    verdict = oracle.Verdict(seed, kills=faults.kills, in_flight_at_kills=faults.in_flight_at_kills)
-    if not finished:
-        verdict.faults.append("some jobs were neither final nor blocked by a dead job 90 s after the last fault")
-    verdict.repeatable = faults.repeatable
-    verdict.crashes, verdict.forgotten_claims = faults.crashes, faults.forgotten_claims
-    if seconds >= TELLING_S and not verdict.forgotten_claims:
+    records = {each.name: await _judge(each, receiver, fleet, verdict) for each in members}
+    database_oracle.judge(records, receiver.arrivals, pages, verdict)
+    database_oracle.judge_slots(receiver.arrivals, max_in_flight, verdict)
+    verdict.faults += verdict.untested()
+    if must_forget and not verdict.forgotten_claims:
         verdict.faults.append(f"{verdict.crashes} crashes of the database forgot no claim: the run does not test that")
-    verdict.samples, verdict.doubled = sampler.samples, sampler.doubled
     verdict.healed = fleet.events("lane_healed")
-    if crashes := fleet.events("loop_crashed") + fleet.events("attempt_crashed"):
-        verdict.faults.append(f"{crashes} crashes in the replicas' logs")
-    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        await oracle.judge(connection, receiver.arrivals, verdict, fleet)
-        await oracle.judge_events(connection, verdict)
-        await oracle.judge_rules(connection, receiver.arrivals, verdict)
-        tenant_oracle.judge(await tenant_oracle.read(connection), receiver.arrivals, verdict)
+    verdict.faults += [f"the replicas logged {bug} {fleet.events(bug)} times" for bug in BUGS if fleet.events(bug)]
     await runner.cleanup()
+    producers = [producer for member in members for producer in member.producers]
     committed, rolled_back = sum(p.committed for p in producers), sum(p.rolled_back for p in producers)
     print(f"faults: {' '.join(faults.done)}")
     print(f"producers: {committed} transactions committed, {rolled_back} rolled back; redriven {faults.redriven}")
@@ -120,24 +137,54 @@ async def run(sandbox: Sandbox, postgres: Postgres, seconds: int, seed: int) -> 
     return verdict
 
 
+async def _drain(member: Member, verdict: oracle.Verdict, *, redrives: bool) -> None:
+    if member.left:
+        return
+    await member.customers.resume_all()
+    if not await drained(member.dsn, redrives=redrives):
+        where = f"some jobs of {member.dbname}"
+        verdict.faults.append(f"{where} were neither final nor blocked by a dead job 90 s after the last fault")
+
+
+async def _judge(member: Member, receiver: Receiver, fleet: Fleet, verdict: oracle.Verdict) -> database_oracle.Record:
+    """Adds to the verdict what holds within one database; returns what is needed to compare it with the others."""
+    arrivals = [each for each in receiver.arrivals if each.database == member.name]
+    part = oracle.Verdict(verdict.seed, left=member.left, samples=member.sampler.samples)
+    part.doubled = member.sampler.doubled
+    async with await AsyncConnection.connect(member.dsn, autocommit=True) as connection:
+        in_flight = await oracle.in_flight(connection, member.blows)
+        part.in_flight_at_kills, part.repeatable = len(in_flight), set(in_flight)
+        await oracle.judge(connection, arrivals, part, fleet)
+        await oracle.judge_events(connection, part)
+        await oracle.judge_rules(connection, arrivals, part)
+        tenant_oracle.judge(await tenant_oracle.read(connection), arrivals, part)
+        verdict.add(member.name, part)
+        return await database_oracle.read(connection)
+
+
 def main() -> None:
     """Runs, prints the verdict, and exits with 1 when the oracle is not content."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=int, default=60)
+    parser.add_argument("--databases", type=int, default=1, help=f"1, or more than {SERVERS}")
     parser.add_argument("--seed", type=int, default=None)
     parser.add_argument("--json", action="store_true")
     parser.add_argument("--keep", type=Path, help="folder for the replicas' logs when the oracle is not content")
     arguments = parser.parse_args()
+    if arguments.databases != 1 and arguments.databases <= SERVERS:
+        parser.error(f"--databases: expected 1, or more than {SERVERS}: each server keeps one, and another one leaves")
     seed = arguments.seed if arguments.seed is not None else random.SystemRandom().randrange(10**6)
     print(f"seed {seed}", flush=True)
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=SERVER) as postgres:
-        verdict = asyncio.run(run(sandbox, postgres, arguments.seconds, seed))
+    with Sandbox() as sandbox, contextlib.ExitStack() as stack:
+        homes = [sandbox, *(stack.enter_context(Sandbox()) for _ in range(1, min(SERVERS, arguments.databases)))]
+        servers = [Server(stack.enter_context(Postgres(home, tcp=True, options=SERVER))) for home in homes]
+        verdict = asyncio.run(run(sandbox, servers, arguments.databases, arguments.seconds, seed))
         if verdict.faults and arguments.keep:
             for log in sandbox.path.glob("*.log"):
                 shutil.copy(log, arguments.keep)
     for fault in verdict.faults[:40]:
         print(f"NOT HELD: {fault}")
-    figures = {key: value for key, value in verdict.as_json().items() if key not in {"faults", "repeatable"}}
+    figures = {key: value for key, value in verdict.as_json().items() if key not in {"faults", "repeatable", "left"}}
     print("  ".join(f"{key} {value}" for key, value in figures.items()))
     if arguments.json:
         print(json.dumps({**figures, "faults": len(verdict.faults)}))

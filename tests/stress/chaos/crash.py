@@ -6,13 +6,15 @@ import os
 import random
 import signal
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime
-from pathlib import Path
+from datetime import UTC, datetime
 
 from psycopg import AsyncConnection
 
 from relay.errors import RelayError
+from tests.stress.chaos.databases import Blow, Member
+from tests.stress.chaos.outages import signal_all
 from tests.stress.chaos.producers import INSERT, LOCK, LOCKED
 from tests.stress.chaos.receiver import Receiver
 from tests.support.postgres import Postgres
@@ -22,6 +24,8 @@ _LOOK_S = 0.002
 _UNORDERED, _ENTITIES = 4, 3
 # Outcomes of requests that were answered so shortly before the crash may not be written.
 _WRITTEN_S = 0.5
+# A job whose claim was forgotten may still wait for a slot, until too little of its lease is left.
+_STARTED_S = 1.0
 _SLOW = json.dumps({"slow": True})
 _LOG_WRITER = b"SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"
 # What runs as the server has it in memory, up to where its log reaches, and how far that is on the disk.
@@ -50,12 +54,13 @@ class Look:
     claims: list[int]
 
 
-async def crash(postgres: Postgres, dsn: str, receiver: Receiver, rng: random.Random) -> tuple[set[int], int]:
-    """Kills every process of PostgreSQL and starts it again; the jobs in flight then, and how many claims it forgot.
+async def crash(members: Sequence[Member], receiver: Receiver, rng: random.Random) -> int:
+    """Kills every process of the members' server and starts it again; how many claims of the first one it forgot.
 
     Its log's writer is stopped a while before, and the kill comes when a claim has been made that is not on the disk.
     The jobs claimed last are such that their first requests are answered slowly, and later ones are not.
     """
+    postgres, dsn = members[0].server.postgres, members[0].dsn
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         [[writer]] = await (await connection.execute(_LOG_WRITER)).fetchall()
         os.kill(writer, signal.SIGSTOP)
@@ -65,21 +70,19 @@ async def crash(postgres: Postgres, dsn: str, receiver: Receiver, rng: random.Ra
         kill(postgres)
     killed_s = time.monotonic()
     await asyncio.sleep(rng.uniform(0.0, 0.5))
-    in_flight = {*look.ids, *receiver.unsettled(killed_s - _WRITTEN_S)}
     await asyncio.to_thread(start, postgres)
+    await asyncio.sleep(killed_s + _STARTED_S - time.monotonic())
+    for member in members:
+        sent = receiver.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
+        member.blows.append(Blow("%", look.at, datetime.now(UTC), frozenset(sent)))
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         forgotten = await (await connection.execute(_FORGOTTEN, (look.ids, look.claims, look.at))).fetchall()
-    return in_flight, len(forgotten)
+    return len(forgotten)
 
 
 def kill(postgres: Postgres) -> None:
     """`kill -9` of the server and of all its processes; none has time to write anything."""
-    server = postgres.pid
-    if server is None:
-        raise RelayError("PostgreSQL does not run")
-    children = [int(each) for each in Path(f"/proc/{server}/task/{server}/children").read_text().split()]
-    for pid in (server, *children):
-        os.kill(pid, signal.SIGKILL)
+    signal_all(postgres, signal.SIGKILL)
     postgres.kill()
 
 

@@ -9,9 +9,11 @@ import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints import KEY
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[3]
 DEADLINE_S = 0.5
@@ -19,6 +21,16 @@ LEASE_S = 6.0
 # In this time a process that was let go notices what it has missed.
 NOTICE_S = 0.5
 SECRET = "whsec_c2VjcmV0LWZvci1hLWxhYm9yYXRvcnktb25seSE="
+ADMIN_TOKEN = "token-for-a-laboratory-only"
+# As behind a proxy: links name this origin, and nothing connects to it.
+PORTAL_ORIGIN = "https://portal.example"
+
+
+class Ports(NamedTuple):
+    """Where a replica serves pages."""
+
+    web: int
+    portal: int
 
 
 def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]) -> dict[str, object]:
@@ -53,21 +65,33 @@ def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]
             "signatures": [{"header": "X-Replica", "prefix": f"{name}="}],
             **{key: usual["defaults"][key] for key in ("deadline_s", "connect_timeout_s", "retry")},
         }
-    return {group: {**content, **groups.get(group, {})} for group, content in usual.items()}
+    if "databases" in groups:
+        del usual["database"]["dsn"]
+    return {group: {**usual.get(group, {}), **groups.get(group, {})} for group in usual | groups}
+
+
+def _pages(ports: Ports) -> dict[str, Mapping[str, object]]:
+    return {
+        "web": {"port": ports.web, "admin_token": {"env": "CHAOS_TOKEN"}},
+        "portal": {"port": ports.portal, "url": PORTAL_ORIGIN, "requests_per_minute": 100_000},
+    }
 
 
 class Fleet:
-    """Replicas by name."""
+    """Replicas by name. With the group `databases` they do not use `dsn`, and serve pages at their `ports`."""
 
     def __init__(self, sandbox: Sandbox, dsn: str, port: int, names: list[str], **groups: Mapping[str, object]) -> None:
         self.names = names
+        self.ports = {name: Ports(free_port(), free_port()) for name in names if "databases" in groups}
         self._freezes: list[tuple[str, float, float]] = []
         self._sandbox = sandbox
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("RELAY_")}
-        self._environment = {**inherited, "CHAOS_SECRET": SECRET, "ENDPOINT_KEY": KEY, "PYTHONPATH": str(ROOT)}
+        secrets = {"CHAOS_SECRET": SECRET, "CHAOS_TOKEN": ADMIN_TOKEN, "ENDPOINT_KEY": KEY}
+        self._environment = {**inherited, **secrets, "PYTHONPATH": str(ROOT)}
         for name in names:
-            self._file(name).write_text(json.dumps(configuration(dsn, port, name, **groups)))
+            pages = _pages(self.ports[name]) if self.ports else {}
+            self._file(name).write_text(json.dumps(configuration(dsn, port, name, **groups, **pages)))
 
     async def start(self, name: str) -> None:
         """Starts a replica; it is not waited for."""

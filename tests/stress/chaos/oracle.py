@@ -1,6 +1,7 @@
 """What must hold, computed from the receiver's record and from the table and its history."""
 
 from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from itertools import pairwise
 from pathlib import Path
@@ -10,6 +11,7 @@ from psycopg import AsyncConnection
 
 from relay.model.discard import DISCARD_REASONS
 from tests.stress.chaos import rules
+from tests.stress.chaos.databases import Blow
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.receiver import LATE, Arrival
 
@@ -30,6 +32,7 @@ SELECT h.job_id, h.destination, h.entity_key
 _GIVEN_UP = b"SELECT job_id, attempt FROM outbox.attempt WHERE error_class = 'deadline'"
 # tenant_oracle.py judges the jobs that were discarded for these reasons.
 _OF_TENANTS = ("endpoint deleted", "no subscriber")
+_UNFINISHED = ("pending", "blocked", "running")
 _EVENTS = b"SELECT count(*) FROM outbox.job WHERE destination = 'events'"
 
 
@@ -72,6 +75,15 @@ class Verdict:
     endpoint_deleted: int = 0
     leaked: int = 0
     stale: int = 0
+    databases: int = 0
+    left_behind: int = 0
+    misnamed: int = 0
+    misplaced: int = 0
+    crossed: int = 0
+    pages: int = 0
+    most_in_flight: int = 0
+    # Whether the database has left the list, so that jobs may be unfinished.
+    left: bool = False
     # The jobs that may have arrived again, where that is known.
     repeatable: set[int] | None = None
     faults: list[str] = field(default_factory=list)
@@ -79,6 +91,31 @@ class Verdict:
     def as_json(self) -> dict[str, object]:
         """Plain values."""
         return asdict(self)
+
+    def add(self, database: str, part: "Verdict") -> None:
+        """Adds the verdict on one database."""
+        self.databases += 1
+        for name, value in vars(part).items():
+            if type(value) is int and name != "seed":
+                setattr(self, name, getattr(self, name) + value)
+        self.faults += [f"{database}: {fault}" if database else fault for fault in part.faults]
+
+    def untested(self) -> list[str]:
+        """Returns a sentence for each thing that should have happened in some database, and did not."""
+        happened = {
+            "no event was written: the run does not test them": self.events,
+            "no endpoint got a job: the run does not test tenants": self.endpoint_deliveries,
+            **{f"no job was {each}: the run does not test that rule": getattr(self, each) for each in DISCARD_REASONS},
+        }
+        return [sentence for sentence, times in happened.items() if not times]
+
+
+async def in_flight(connection: AsyncConnection, blows: Sequence[Blow]) -> list[int]:
+    """Returns the jobs that ran during a blow, each once for every blow."""
+    columns = [[getattr(blow, name) for blow in blows] for name in ("replicas", "began", "ended")]
+    found = await connection.execute((Path(__file__).parent / "in_flight.sql").read_bytes(), columns)
+    sent = {(number, id_) for number, blow in enumerate(blows, 1) for id_ in blow.sent}
+    return [id_ for _, id_ in sent.union(await found.fetchall())]
 
 
 async def judge(connection: AsyncConnection, arrivals: list[Arrival], verdict: Verdict, fleet: Fleet) -> None:
@@ -113,8 +150,6 @@ async def judge_events(connection: AsyncConnection, verdict: Verdict) -> None:
         verdict.events_extra += not missing
         what = "is missing" if missing else "reports no change"
         verdict.faults.append(f"the event {topic} about {destination} and the jobs {job_ids} {what}")
-    if not verdict.events:
-        verdict.faults.append("no event was written: the run does not test them")
 
 
 async def judge_rules(connection: AsyncConnection, arrivals: list[Arrival], verdict: Verdict) -> None:
@@ -124,8 +159,6 @@ async def judge_rules(connection: AsyncConnection, arrivals: list[Arrival], verd
     sent = await rules.never_to_be_sent(connection) & {arrival.sequence for arrival in arrivals}
     verdict.wrongly_unsent, verdict.wrongly_sent = len(unsent), len(sent)
     verdict.faults += [*unsent, *(f"job {id_} was sent, though filtered or expired" for id_ in sorted(sent))]
-    unused = [reason for reason in DISCARD_REASONS if not getattr(verdict, reason)]
-    verdict.faults += [f"no job was {reason}: the run does not test that rule" for reason in unused]
 
 
 def _fates(
@@ -148,16 +181,22 @@ def _fates(
             setattr(verdict, discard_reason, getattr(verdict, discard_reason) + 1)
         elif status in {"pending", "blocked"} and (destination, entity_key) in standing:
             verdict.behind_dead += 1
+        elif status in _UNFINISHED and verdict.left:
+            verdict.left_behind += 1
         # An event may have been written just before the replicas stopped.
         elif destination != "events" and discard_reason not in _OF_TENANTS:
             verdict.lost += 1
             verdict.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
-        if in_time := [a for a in accepted if (id_, a.attempt) not in given_up]:
-            first_s = min(a.ended_s or 0.0 for a in in_time)
-            again = sum(a.began_s > first_s for a in by_job[id_])
-            verdict.duplicates += again
-            if again and verdict.repeatable is not None and id_ not in verdict.repeatable:
-                verdict.faults.append(f"job {id_} arrived again, and was in flight at no kill")
+        _repeats(id_, by_job[id_], given_up, verdict)
+
+
+def _repeats(id_: int, arrivals: list[Arrival], given_up: set[Row], verdict: Verdict) -> None:
+    if in_time := [a for a in arrivals if a.status == 204 and (id_, a.attempt) not in given_up]:
+        first_s = min(a.ended_s or 0.0 for a in in_time)
+        again = sum(a.began_s > first_s for a in arrivals)
+        verdict.duplicates += again
+        if again and verdict.repeatable is not None and id_ not in verdict.repeatable:
+            verdict.faults.append(f"job {id_} arrived again, and was in flight at no kill")
 
 
 def _same_bytes(jobs: dict[int, Row], arrivals: list[Arrival], verdict: Verdict) -> None:

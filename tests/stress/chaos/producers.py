@@ -9,6 +9,7 @@ import psycopg
 from psycopg import AsyncConnection
 
 from tests.stress.chaos import rules
+from tests.stress.chaos.marks import mark
 
 LOCKED = [f"locked-{n}" for n in range(30)]
 LOOSE = [f"loose-{n}" for n in range(8)]
@@ -18,13 +19,18 @@ INSERT = b"INSERT INTO outbox.job (topic, entity_key, payload, priority) VALUES 
 
 
 class Producer:
-    """Runs transactions until told to stop; a lost connection is opened anew, its transaction is not counted."""
+    """Runs transactions until told to stop; a lost connection is opened anew, its transaction is not counted.
 
-    def __init__(self, dsn: str, seed: str) -> None:
+    Payloads have the mark of `database`. `rest_s` is added to the pause after each transaction.
+    """
+
+    def __init__(self, dsn: str, seed: str, *, database: str = "", rest_s: float = 0.0) -> None:
         self.committed = 0
         self.rolled_back = 0
         self.stopping = False
         self._dsn = dsn
+        self._database = database
+        self._rest_s = rest_s
         self._rng = random.Random(seed)
 
     async def run(self) -> None:
@@ -34,7 +40,7 @@ class Producer:
                 async with await AsyncConnection.connect(self._dsn, connect_timeout=5) as connection:
                     while not self.stopping:
                         await self._transaction(connection)
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(self._rest_s + 0.1)
 
     async def _insert(self, connection: AsyncConnection) -> None:
         rng = self._rng
@@ -44,7 +50,7 @@ class Producer:
             if entity in LOCKED:
                 await cursor.execute(LOCK, (entity,))
             for _ in range(rng.choice((1, 1, 1, 2, 3))):
-                payload = {"poison": rng.random() < 0.01, "pad": "ü" * rng.randrange(40)}
+                payload = {"poison": rng.random() < 0.01, "pad": "ü" * rng.randrange(40), "of": mark(self._database)}
                 body = json.dumps(payload, ensure_ascii=False)
                 await cursor.execute(INSERT, (entity, body, rng.choice((0, 1, 1, 1, 3))))
 
@@ -59,7 +65,7 @@ class Producer:
         else:
             await connection.commit()
             self.committed += 1
-        await asyncio.sleep(rng.uniform(0.0, 0.05))
+        await asyncio.sleep(self._rest_s + rng.uniform(0.0, 0.05))
 
 
 class RuledProducer(Producer):

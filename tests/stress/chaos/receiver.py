@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
+from tests.stress.chaos.marks import mark
+
 # A poisoned job fails this often for each destination: its whole budget, and no more after a redrive.
 POISON_FAILS = 6
 # Recorded for an answer that comes after the sender's deadline, whatever it says: to the sender it is a failure.
@@ -22,7 +24,8 @@ class Arrival:
     """One request as the receiver saw it; times are monotonic seconds, `status` None while it is unanswered.
 
     `closed_s` is when it was answered, or before that its sender went: gave it up, or was killed. An endpoint's
-    path also has the `revision` of its URL.
+    path also has the `revision` of its URL. `database` is the one that an endpoint's URL names, or else the header
+    `relay_database`.
     """
 
     destination: str
@@ -39,6 +42,18 @@ class Arrival:
     closed_s: float | None = None
     revision: int = 0
     headers: Mapping[str, str] = field(default_factory=dict)
+    database: str = ""
+    relay_database: str | None = None
+
+    @property
+    def is_endpoint(self) -> bool:
+        """Whether it came to an endpoint, and not to a configured destination."""
+        return self.destination.startswith("endpoint-")
+
+
+def success_of(database: str) -> int:
+    """The status that is sent for a recorded 204. It differs between databases, since a done job stores it."""
+    return 210 + int(database.removeprefix("db")) % 80 if database else 204
 
 
 class Receiver:
@@ -82,9 +97,11 @@ class Receiver:
             began_s=time.monotonic(),
             revision=int(request.match_info.get("revision", 0)),
             headers={name: request.headers[name] for name in _SIGNED if name in request.headers},
+            database=request.query.get("database", request.headers.get("Relay-Database", "")),
+            relay_database=request.headers.get("Relay-Database"),
         )
         self.began(arrival)
-        job = (arrival.destination, arrival.sequence)
+        job = (arrival.database + arrival.destination, arrival.sequence)
         self._seen[job] += 1
         status, delay_s = self._rule(arrival, self._seen[job])
         answering = asyncio.create_task(self._accept(arrival, status, delay_s))
@@ -95,16 +112,19 @@ class Receiver:
             await asyncio.shield(answering)
         finally:
             arrival.closed_s = time.monotonic()
-        return web.Response(status=status)
+        if status == 204:
+            return web.Response(status=success_of(arrival.database))
+        return web.Response(status=status, text=mark(arrival.database))
 
     async def _accept(self, arrival: Arrival, status: int, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
         arrival.ended_s, arrival.status = time.monotonic(), status
         self.ended(arrival)
 
-    def unsettled(self, since_s: float) -> set[int]:
-        """The jobs whose requests are open, or were closed after `since_s`."""
-        return {a.sequence for a in self.arrivals if a.closed_s is None or a.closed_s > since_s}
+    def unsettled(self, database: str, since_s: float) -> set[int]:
+        """The jobs of a database whose requests are open, or were closed after `since_s`."""
+        ours = (a for a in self.arrivals if a.database == database)
+        return {a.sequence for a in ours if a.closed_s is None or a.closed_s > since_s}
 
     def began(self, arrival: Arrival) -> None:
         """Takes note of a request that has arrived."""
@@ -121,7 +141,7 @@ class Receiver:
         if b'"slow": true' in arrival.body and time_seen == 1:
             return 204, self._slow_s
         # Seeded by what is delivered, so that the same seed gives the same receiver whatever the timing.
-        text = f"{self._seed} {arrival.destination} {arrival.sequence} {time_seen}"
+        text = f"{self._seed} {arrival.database}{arrival.destination} {arrival.sequence} {time_seen}"
         dice = random.Random(hashlib.sha256(text.encode()).digest())
         roll = dice.random()
         if roll < 0.06:

@@ -16,11 +16,12 @@ SELECT count(*)
 class Sampler:
     """Samples until it is told to stop; while the database is away it tries again."""
 
-    def __init__(self, dsn: str) -> None:
+    def __init__(self, dsn: str, rest_s: float = 0.0) -> None:
         self.samples = 0
         self.doubled = 0
         self.stopping = False
         self._dsn = dsn
+        self._every_s = _EVERY_S + rest_s
 
     async def run(self) -> None:
         """Counts the instants looked at, and the lanes of which two jobs ran at one of them."""
@@ -31,6 +32,6 @@ class Sampler:
                         [doubled] = await (await connection.execute(_DOUBLED)).fetchone() or (0,)
                         self.samples += 1
                         self.doubled += doubled
-                        await asyncio.sleep(_EVERY_S)
+                        await asyncio.sleep(self._every_s)
             except psycopg.OperationalError:
-                await asyncio.sleep(_EVERY_S)
+                await asyncio.sleep(self._every_s)

@@ -94,15 +94,13 @@ async def read(connection: AsyncConnection) -> Record:
 
 def judge(record: Record, arrivals: Sequence[Arrival], verdict: Verdict) -> None:
     """Adds to the verdict."""
-    theirs = [each for each in arrivals if each.destination.startswith("endpoint-")]
+    theirs = [each for each in arrivals if each.is_endpoint]
     verdict.endpoint_changes = record.changes
     verdict.endpoint_deliveries = len({each.sequence for each in theirs if each.status == 204})
     verdict.endpoint_deleted = sum(each.discard_reason == "endpoint deleted" for each in record.copies)
     for figure, sentence in (*_of_requests(record, theirs), *_of_copies(record)):
         setattr(verdict, figure, getattr(verdict, figure) + 1)
         verdict.faults.append(sentence)
-    if not verdict.endpoint_deliveries:
-        verdict.faults.append("no endpoint got a job: the run does not test tenants")
 
 
 def _of_requests(record: Record, arrivals: Sequence[Arrival]) -> Iterator[tuple[str, str]]:
@@ -137,7 +135,7 @@ def _of_copies(record: Record) -> Iterator[tuple[str, str]]:
 
 
 def _is_signed(arrival: Arrival) -> bool:
-    key = base64.b64decode(secret_of(arrival.destination).removeprefix("whsec_"))
+    key = base64.b64decode(secret_of(arrival.destination, arrival.database).removeprefix("whsec_"))
     content = f"{arrival.key}.{arrival.headers.get('webhook-timestamp')}.".encode() + arrival.body
     signature = base64.b64encode(hmac.digest(key, content, "sha256")).decode()
     return arrival.headers.get("webhook-signature") == f"v1,{signature}"

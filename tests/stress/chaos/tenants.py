@@ -6,10 +6,12 @@ import hashlib
 import json
 import random
 from collections.abc import Iterator
+from functools import cached_property
 from itertools import count
 
 from psycopg import AsyncConnection
 
+from tests.stress.chaos.marks import mark
 from tests.stress.chaos.producers import Producer
 
 CATALOGUE = ("order.paid", "order.shipped", "invoice.sent")
@@ -38,11 +40,10 @@ _STATES = {
 }
 _CHANGES = ("add", "url", "topics", *_STATES, "delete")
 
-_ENDPOINTS = b"SELECT tenant, name, state, idempotency_key, description::integer FROM outbox.endpoint ORDER BY 4"
-# The description is the revision of the URL.
+_ENDPOINTS = b"SELECT tenant, name, state, idempotency_key, chaos.revision(description) FROM outbox.endpoint ORDER BY 4"
 _ADD = b"""
 INSERT INTO chaos.endpoint
-VALUES (outbox.add_endpoint(%(tenant)s, %(url)s, %(topics)s, description => '0', on_dead => %(on_dead)s,
+VALUES (outbox.add_endpoint(%(tenant)s, %(url)s, %(topics)s, description => %(description)s, on_dead => %(on_dead)s,
                             secret => %(secret)s, idempotency_key => %(path)s), %(path)s, %(tenant)s)
 """
 _MOVE = b"SELECT outbox.change_endpoint(%s, %s, url => %s, description => %s)"
@@ -53,7 +54,7 @@ _RESUME_ALL = b"SELECT outbox.change_endpoint(tenant, name, state => 'active') F
 _NOTE = b"""
 INSERT INTO chaos.event
 SELECT %(key)s, %(tenant)s, %(topic)s,
-       coalesce(json_agg(json_build_array(name, state, topics, description::integer)), '[]')
+       coalesce(json_agg(json_build_array(name, state, topics, chaos.revision(description))), '[]')
   FROM outbox.endpoint
  WHERE tenant = %(tenant)s
 """
@@ -63,15 +64,18 @@ SELECT outbox.enqueue_ordered(%(topic)s, %(entity)s, %(payload)s::json,
 """
 
 
-def secret_of(path: str) -> str:
-    """The secret that the endpoint with this path imports."""
-    return "whsec_" + base64.b64encode(hashlib.sha256(path.encode()).digest()).decode()
+def secret_of(path: str, database: str = "") -> str:
+    """The secret that the endpoint with this path imports in this database."""
+    return "whsec_" + base64.b64encode(hashlib.sha256(f"{path} {database}".encode()).digest()).decode()
 
 
 class TenantProducer(Producer):
     """Inserts events of tenants, and notes in the same snapshot which endpoints they have."""
 
-    _numbers = count()
+    @cached_property
+    def _numbers(self) -> Iterator[int]:
+        """Each database has the same keys."""
+        return count()
 
     async def _insert(self, connection: AsyncConnection) -> None:
         rng = self._rng
@@ -81,14 +85,15 @@ class TenantProducer(Producer):
             topic = _INTERNAL if rng.random() < 0.1 else rng.choice(CATALOGUE)
             event = {"key": f"event-{next(self._numbers)}", "tenant": tenant, "topic": topic, "entity": entity}
             await connection.execute(_NOTE, event)
-            await connection.execute(_ENQUEUE, {**event, "payload": json.dumps({"poison": rng.random() < 0.01})})
+            payload = json.dumps({"poison": rng.random() < 0.01, "of": mark(self._database)})
+            await connection.execute(_ENQUEUE, {**event, "payload": payload})
 
 
 class Customers(Producer):
     """Makes one change in each transaction, and every kind of change in each round."""
 
-    def __init__(self, dsn: str, seed: str, port: int) -> None:
-        super().__init__(dsn, seed)
+    def __init__(self, dsn: str, seed: str, port: int, *, database: str, rest_s: float) -> None:
+        super().__init__(dsn, seed, database=database, rest_s=rest_s)
         self._origin = f"http://127.0.0.1:{port}"
         self._kinds = _rounds(self._rng)
         self._numbers = count()
@@ -112,7 +117,7 @@ class Customers(Producer):
         elif kind != "add" and possible:
             tenant, name, _, path, revision = rng.choice(possible)
             statement, *arguments = {
-                "url": (_MOVE, f"{self._origin}/{path}/{revision + 1}", str(revision + 1)),
+                "url": (_MOVE, self._url(path, revision + 1), self._description(revision + 1)),
                 "topics": (_SUBSCRIBE, rng.choice(_PATTERNS)),
                 "delete": (_DELETE,),
             }.get(kind, (_SET_STATE, after))
@@ -122,10 +127,18 @@ class Customers(Producer):
         await connection.execute(b"INSERT INTO chaos.endpoint_change VALUES (%s)", (kind,))
 
     async def _add(self, connection: AsyncConnection) -> None:
-        rng, path = self._rng, f"endpoint-{next(self._numbers)}"
-        endpoint = {"tenant": rng.choice(TENANTS), "path": path, "url": f"{self._origin}/{path}/0"}
+        rng, number = self._rng, next(self._numbers)
+        # The path decides the name (tenants.sql), so a name has the same tenant in every database.
+        path, tenant = f"endpoint-{number}", TENANTS[number % len(TENANTS)]
+        endpoint = {"tenant": tenant, "path": path, "url": self._url(path, 0), "description": self._description(0)}
         choices = {"topics": rng.choice(_PATTERNS), "on_dead": rng.choice(("skip", "skip", "block"))}
-        await connection.execute(_ADD, {**endpoint, **choices, "secret": secret_of(path)})
+        await connection.execute(_ADD, {**endpoint, **choices, "secret": secret_of(path, self._database)})
+
+    def _url(self, path: str, revision: int) -> str:
+        return f"{self._origin}/{path}/{revision}?database={self._database}"
+
+    def _description(self, revision: int) -> str:
+        return f"{revision} {mark(self._database)}"
 
 
 def _rounds(rng: random.Random) -> Iterator[str]:

@@ -50,6 +50,10 @@ def test_a_request_with_another_endpoints_signature_has_leaked() -> None:
     assert found(RECORD, arrival(signer=THEIRS.path)) == {"leaked": 1}
 
 
+def test_a_request_with_the_signature_of_its_namesake_in_another_database_has_leaked() -> None:
+    assert found(RECORD, replace(arrival(), database="db1")) == {"leaked": 1}
+
+
 @pytest.mark.parametrize(
     "event",
     [
@@ -87,7 +91,7 @@ def test_only_a_deleted_endpoint_may_lose_its_jobs(reason: str, lost: int, *, de
 def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
     verdict = oracle.Verdict(0)
     judge(RECORD, [], verdict)
-    assert verdict.faults == ["no endpoint got a job: the run does not test tenants"]
+    assert "no endpoint got a job: the run does not test tenants" in verdict.untested()
 
 
 def test_an_endpoint_keeps_its_lanes_when_its_url_changes(sandbox: Sandbox) -> None:

@@ -1,0 +1,113 @@
+"""What must hold between databases. `oracle.judge` checks loss and order within each."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import product
+from typing import NamedTuple
+
+from psycopg import AsyncConnection
+
+from tests.stress.chaos.marks import marked
+from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.receiver import LATE, Arrival, success_of
+
+KINDS = ("API", "dashboard", "portal")
+# The receiver may read a new request before it notices that the sender has given up the one before.
+_NOTICE_S = 0.2
+
+_JOBS = b"SELECT id, idempotency_key, convert_to(payload::text, 'UTF8') FROM outbox.job"
+_SUCCESSES = b"SELECT id, locked_by::integer FROM outbox.job WHERE status = 'done' AND locked_by IS NOT NULL"
+_FAILURES = b"SELECT job_id, convert_from(response, 'UTF8') FROM outbox.attempt"
+
+
+class Page(NamedTuple):
+    """A response to somebody who asked about `database`, and the databases whose marks it has."""
+
+    kind: str
+    database: str
+    path: str
+    status: int
+    marks: set[str]
+
+
+@dataclass(frozen=True)
+class Record:
+    """What a database has at the end: id, key and body of each job, and the responses that it has stored by job."""
+
+    jobs: set[tuple[int, str, bytes]]
+    successes: Sequence[tuple[int, int]] = ()
+    failures: Sequence[tuple[int, str]] = ()
+
+
+async def read(connection: AsyncConnection) -> Record:
+    """Reads the jobs and their attempts."""
+    jobs, successes, failures = [
+        await (await connection.execute(query)).fetchall() for query in (_JOBS, _SUCCESSES, _FAILURES)
+    ]
+    return Record(set(jobs), successes, failures)
+
+
+def judge(records: Mapping[str, Record], arrivals: Sequence[Arrival], pages: Sequence[Page], verdict: Verdict) -> None:
+    """Adds to the verdict. `records` are by the name of their database."""
+    verdict.pages = sum(bool(page.marks) for page in pages)
+    for figure, sentence in (*_of_requests(records, arrivals), *_of_outcomes(records), *_of_pages(pages)):
+        setattr(verdict, figure, getattr(verdict, figure) + 1)
+        verdict.faults.append(sentence)
+
+
+def judge_slots(arrivals: Sequence[Arrival], max_in_flight: int, verdict: Verdict) -> None:
+    """Counts the requests that each replica had open at each configured destination, over all databases."""
+    still_open: dict[tuple[str, str], list[Arrival]] = defaultdict(list)
+    most: dict[tuple[str, str], int] = defaultdict(int)
+    for later in sorted((each for each in arrivals if not each.is_endpoint), key=lambda each: each.began_s):
+        slots, noticed_s = (later.replica, later.destination), later.began_s + _NOTICE_S
+        still_open[slots] = [each for each in still_open[slots] if each.closed_s is None or each.closed_s > noticed_s]
+        still_open[slots].append(later)
+        most[slots] = max(most[slots], len(still_open[slots]))
+    verdict.most_in_flight = max(most.values(), default=0)
+    verdict.faults += [
+        f"{replica} had {number} requests open at {destination}, whose max_in_flight is {max_in_flight}"
+        for (replica, destination), number in most.items()
+        if number > max_in_flight
+    ]
+
+
+def unseen(served: Sequence[str], pages: Sequence[Page]) -> list[str]:
+    """Returns a sentence for each kind of page that has never shown anything of a database."""
+    sentences = []
+    for name, kind in product(served, KINDS):
+        asked = [page for page in pages if (page.database, page.kind) == (name, kind)]
+        if not any(name in page.marks for page in asked):
+            sentences.append(f"the {kind} shows nothing of {name}, and answers {sorted({p.status for p in asked})}")
+    return sentences
+
+
+def _of_requests(records: Mapping[str, Record], arrivals: Sequence[Arrival]) -> Iterator[tuple[str, str]]:
+    for arrival in arrivals:
+        what = f"job {arrival.sequence} arrived at {arrival.destination}"
+        job = arrival.sequence, arrival.key, arrival.body
+        owners = [name for name, record in records.items() if job in record.jobs]
+        if not arrival.is_endpoint:
+            if arrival.relay_database not in [name or None for name in owners or records]:
+                yield "misnamed", f"{what} with Relay-Database {arrival.relay_database!r}, and is of {owners}"
+        elif arrival.relay_database is not None:
+            yield "misnamed", f"{what} with Relay-Database, which no endpoint may get"
+        elif arrival.database not in owners:
+            yield "crossed", f"{what} of {arrival.database!r}, and is of {owners}"
+
+
+def _of_outcomes(records: Mapping[str, Record]) -> Iterator[tuple[str, str]]:
+    for name, record in records.items():
+        for id_, status in record.successes:
+            if status not in {success_of(name), LATE}:
+                yield "misplaced", f"job {id_} of {name!r} is done with {status}, the response to another database"
+        for id_, response in record.failures:
+            if others := marked(response) - {name}:
+                yield "misplaced", f"job {id_} of {name!r} has a failed attempt of {sorted(others)}"
+
+
+def _of_pages(pages: Sequence[Page]) -> Iterator[tuple[str, str]]:
+    for page in pages:
+        if others := page.marks - {page.database}:
+            yield "crossed", f"the {page.kind} of {page.database} showed {sorted(others)} at {page.path}"

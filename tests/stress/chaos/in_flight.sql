@@ -1,0 +1,9 @@
+-- For each blow, the jobs that ran on its replicas at some moment of it. A replica's name is the start of `locked_by`.
+WITH span AS (
+    SELECT h.job_id, h.status, h.locked_by, h.at,
+           lead(h.at, 1, 'infinity') OVER (PARTITION BY h.job_id ORDER BY h.at) AS until
+      FROM chaos.history h
+)
+SELECT b.number, s.job_id
+  FROM unnest(%s::text[], %s::timestamptz[], %s::timestamptz[]) WITH ORDINALITY AS b (replicas, began, ended, number)
+  JOIN span s ON s.status = 'running' AND s.locked_by LIKE b.replicas || '-%%' AND s.at <= b.ended AND s.until > b.began

@@ -1,0 +1,128 @@
+"""Operators and tenants who read the API, the dashboard and the portal of every database, at any replica."""
+
+import asyncio
+import contextlib
+import random
+import re
+import time
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+from urllib.parse import quote, urlsplit
+
+from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar
+
+from tests.stress.chaos.database_oracle import Page, unseen
+from tests.stress.chaos.databases import Member
+from tests.stress.chaos.fleet import ADMIN_TOKEN, PORTAL_ORIGIN, Ports
+from tests.stress.chaos.listing import PATIENCE_S
+from tests.stress.chaos.marks import marked
+from tests.stress.chaos.tenants import TENANTS
+
+_BEARER = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
+# Every database has jobs with these ids.
+_IDS = range(1, 20)
+
+
+class _Answer(NamedTuple):
+    status: int
+    text: str
+    cookie: str
+
+
+class _Session(NamedTuple):
+    database: str
+    home: str
+    cookie: str
+
+
+class Visitor:
+    """Notes whose marks each page has. Sessions stay in use, also after their database has left."""
+
+    def __init__(self, members: Sequence[Member], ports: Mapping[str, Ports], seed: str) -> None:
+        self.pages: list[Page] = []
+        self._members = members
+        self._ports = list(ports.values())
+        self._rng = random.Random(seed)
+        self._sessions: list[_Session] = []
+        self._login = ""
+
+    async def run(self) -> None:
+        """Visits until it is cancelled."""
+        while True:
+            await self._visit(self._rng.choice(self._members).name)
+            await asyncio.sleep(0.5)
+
+    async def see_all(self) -> None:
+        """Visits each database that is served until it has shown its own mark in each kind of page, or time is up."""
+        end_s, since = time.monotonic() + PATIENCE_S, len(self.pages)
+        names = [each.name for each in self._members if not each.left]
+        while names and time.monotonic() < end_s:
+            for name in names:
+                await self._visit(name)
+            names = [name for name in names if unseen([name], self.pages[since:])]
+            await asyncio.sleep(0.05)
+
+    async def _visit(self, database: str) -> None:
+        tenant = quote(self._rng.choice(TENANTS), safe="")
+        for part in (self._api, self._dashboard, self._portal):
+            # The replica may be dead or frozen.
+            with contextlib.suppress(ClientError, TimeoutError):
+                await part(database, tenant)
+
+    async def _api(self, database: str, tenant: str) -> None:
+        for path in (f"jobs/{self._rng.choice(_IDS)}", f"tenants/{tenant}/endpoints"):
+            await self._read("API", database, f"/admin/api/v1/databases/{database}/{path}", _BEARER)
+
+    async def _dashboard(self, database: str, _: str) -> None:
+        if not self._login:
+            form = await self._ask("GET", "/admin/login", {})
+            [token] = re.findall(r'name="form_token" value="([^"]+)"', form.text)
+            fields = {"form_token": token, "token": ADMIN_TOKEN}
+            self._login = (await self._ask("POST", "/admin/login", {"Cookie": form.cookie}, fields)).cookie
+        for path in (f"jobs/{self._rng.choice(_IDS)}", "endpoints"):
+            await self._read("dashboard", database, f"/admin/databases/{database}/{path}", {"Cookie": self._login})
+
+    async def _portal(self, database: str, tenant: str) -> None:
+        if session := await self._opened(database, tenant):
+            self._sessions.append(session)
+            events = await self._browse(session, f"{session.home}events")
+            for path in [session.home, *re.findall(r'href="([^"]+/events/[^"/?]+)"', events)[:1]]:
+                await self._browse(session, path)
+        if self._sessions:
+            earlier, other = self._rng.choices(self._sessions, k=2)
+            await self._browse(earlier, earlier.home)
+            # The session alone decides, and not the address.
+            await self._browse(earlier, other.home)
+
+    async def _opened(self, database: str, tenant: str) -> _Session | None:
+        made = await self._ask("POST", f"/admin/api/v1/databases/{database}/tenants/{tenant}/portal/link", _BEARER)
+        if not (url := re.search(r'"url": ?"([^"]+)"', made.text)):
+            return None
+        link = urlsplit(url[1])
+        path = f"{link.path}?{link.query}"
+        headers = {"Cookie": (await self._ask("GET", path, {})).cookie}
+        opened = await self._ask("POST", path, headers, {"token": link.fragment})
+        home = re.search(r'"home": ?"([^"]+)"', opened.text)
+        return _Session(database, home[1], opened.cookie) if home and opened.cookie else None
+
+    async def _browse(self, session: _Session, path: str) -> str:
+        return await self._read("portal", session.database, path, {"Cookie": session.cookie})
+
+    async def _read(self, kind: str, database: str, path: str, headers: Mapping[str, str]) -> str:
+        answer = await self._ask("GET", path, headers)
+        self.pages.append(Page(kind, database, path, answer.status, marked(answer.text)))
+        return answer.text
+
+    async def _ask(
+        self, method: str, path: str, headers: Mapping[str, str], form: Mapping[str, str] | None = None
+    ) -> _Answer:
+        ports = self._rng.choice(self._ports)
+        is_admin = path.startswith("/admin")
+        address = f"http://127.0.0.1:{ports.web if is_admin else ports.portal}"
+        headers = {"Origin": address if is_admin else PORTAL_ORIGIN, **headers}
+        async with (
+            ClientSession(cookie_jar=DummyCookieJar(), timeout=ClientTimeout(total=3)) as client,
+            client.request(method, address + path, headers=headers, data=form, allow_redirects=False) as response,
+        ):
+            cookie = response.headers.get("Set-Cookie", "").partition(";")[0]
+            return _Answer(response.status, await response.text(), cookie)
