@@ -13,10 +13,12 @@ from relay.cli.voice import addressed
 from relay.config import Settings
 from relay.errors import ConfigError
 from relay.model.destination import Destination
+from relay.operator.check.citus import CitusSurvey
 from relay.operator.check.configuration import check_configuration, faults_of
-from relay.operator.check.database import check_database
+from relay.operator.check.database import REACHABLE, check_database
 from relay.operator.check.finding import Finding
 from relay.operator.check.several import Survey, coverage
+from relay.operator.fan_out import Missed
 from relay.text.commands import on_database, on_databases
 from relay.text.counts import some_of
 
@@ -49,24 +51,30 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
         return await _check_all(context, settings, destinations, schema=schema, as_json=as_json) or code
     settings = await one_database(context, settings)
     code = _print(found, as_json=as_json)
+    citus = CitusSurvey(settings)
     async for finding in check_database(settings, destinations, compare_schema=schema):
         code |= _print([finding], as_json=as_json)
-    return code
+        if finding == REACHABLE:
+            await citus.add(settings.database)
+    return code | _print(await citus.findings(has_all=not settings.databases.is_present), as_json=as_json)
 
 
 async def _check_all(
     context: click.Context, settings: Settings, destinations: tuple[Destination, ...], *, schema: bool, as_json: bool
 ) -> int:
-    survey = Survey(settings)
+    survey, citus = Survey(settings), CitusSurvey(settings)
 
     async def work(own: Settings) -> list[Finding]:
         found = [each async for each in check_database(own, destinations, compare_schema=schema)]
         await survey.add(own.database)
+        await citus.add(own.database)
         return found
 
     covered = await cover(context, settings, work, quiet=True)
     by_database = coverage(settings, covered.outcomes)
-    together = [*survey.findings(), *(Finding("list", "fault", each) for each in covered.faults)]
+    has_all = not (covered.faults or any(isinstance(each, Missed) for each in covered.outcomes.values()))
+    of_citus = await citus.findings(has_all=has_all)
+    together = [*survey.findings(), *of_citus, *(Finding("list", "fault", each) for each in covered.faults)]
     if as_json:
         for name, found in by_database.items():
             for each in found:
@@ -76,7 +84,7 @@ async def _check_all(
         # The faults come last, where a terminal still shows them.
         together = sorted([*_merged(by_database), *together], key=lambda each: _LEVELS.index(each.level))
     _print(together, as_json=as_json, keyed=True)
-    code = _code(each for found in by_database.values() for each in found)
+    code = _code(each for found in (*by_database.values(), of_citus) for each in found)
     return replace(covered, faults=()).conclude() or (MISSED if covered.faults else code)
 
 

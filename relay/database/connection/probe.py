@@ -8,6 +8,7 @@ from psycopg import errors
 
 from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, raise_if_cancelled
 from relay.database.connection.login import Connection, Login
+from relay.database.connection.lookalikes import refuse_lookalike
 from relay.database.connection.pool import server_name
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError
@@ -31,13 +32,17 @@ class SilentError(UnreachableError):
 
 
 async def probe(dsn: str, *, timeout_s: float) -> str:
-    """Returns the database's identity; see identity.sql. Raises DatabaseUnavailableError or one of the kinds above."""
+    """Returns the database's identity; see identity.sql.
+
+    Raises DatabaseUnavailableError or one of the kinds above, and SchemaError if the server is not PostgreSQL.
+    """
     options: dict[str, Any] = {"application_name": "relay admin", "client_encoding": "utf8", "prepare_threshold": None}
     try:
         async with (
             asyncio.timeout(timeout_s),
             await Connection.connect(login=Login(dsn), autocommit=True, **options) as connection,
         ):
+            await refuse_lookalike(connection, server_name(dsn))
             [(identity,)] = await (await connection.execute(SQL["identity"])).fetchall()
     except ERRORS as error:
         raise_if_cancelled()

@@ -10,8 +10,10 @@ from psycopg import AsyncConnection, errors
 
 from relay.database.connection.faults import LOGIN_REFUSED
 from relay.database.connection.login import Connection, Login
+from relay.database.connection.lookalikes import refuse_lookalike
 from relay.database.connection.pool import server_name
 from relay.database.schema.blockers import blockers_reported
+from relay.database.schema.citus import confine_to_node, refuse_citus
 from relay.database.schema.endpoint_setup import missing_indexes, set_up_endpoints
 from relay.database.schema.migration import Comparison, Migration, judge, migrations
 from relay.database.schema.preflight import (
@@ -61,8 +63,9 @@ async def migrate(
     an advisory lock. The others poll for that lock instead of waiting for it in a statement: a waiting statement has a
     snapshot, and CREATE INDEX CONCURRENTLY waits for every snapshot.
 
-    Raises DatabaseUnavailableError if the user lacks a privilege. Raises SchemaError if the schema is too new or was
-    changed, or if a table stays locked. Only the last can happen after it has begun to change the schema.
+    Raises DatabaseUnavailableError if the user lacks a privilege. Raises SchemaError if the schema is too new, changed
+    or distributed, if the server is not PostgreSQL, or if a table stays locked. Only the last can happen after it has
+    begun to change the schema.
     """
     wanted = migrations() if wanted is None else wanted
     connect = functools.partial(_connect, dsn)
@@ -88,12 +91,15 @@ async def _upgrade(
     worker: AsyncConnection, wanted: tuple[Migration, ...], tell: Callable[[str], None], *, endpoints: bool
 ) -> list[str]:
     found = await preflight(worker)
+    refuse_citus(found)
     refuse_database(found)
     applied = await _applied(worker, found, wanted)
     missing = [m for m in wanted if m.version not in applied]
     if missing:
         refuse_user(found)
     refuse_missing_roles(found)
+    if found.is_citus:
+        await confine_to_node(worker, found, endpoints=endpoints)
     if missing and not applied and found.tables:
         await adopt(worker, missing, tell)
     elif missing:
@@ -252,6 +258,7 @@ async def _open(dsn: str) -> AsyncConnection:
     except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
         failed = "refuses the login" if isinstance(error, LOGIN_REFUSED) else "cannot be reached"
         raise DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}") from error
+    await refuse_lookalike(connection, server)
     return connection
 
 

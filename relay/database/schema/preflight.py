@@ -30,6 +30,9 @@ class Preflight:
     tables: list[str]
     missing_roles: list[str]
     may_create_roles: bool
+    is_citus: bool
+    distributed: list[str]
+    has_functions: bool
 
     @property
     def has_migrations(self) -> bool:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 from relay.database.connection.pool import Database, Transaction
+from relay.database.schema.citus import DISTRIBUTED
 from relay.database.schema.migration import Comparison
 from relay.errors import SchemaError
 
@@ -18,6 +19,7 @@ _SENTENCES = {
     "rule": "rule {name} rewrites the statements on outbox.{table}: DROP RULE {name} ON outbox.{table}",
     "child": "{name} inherits from outbox.{table}, whose indexes and triggers do not cover its rows: "
     "ALTER TABLE {name} NO INHERIT outbox.{table}",
+    "distributed": DISTRIBUTED,
     "unique index": "unique index {name} can drop or refuse the copies that further subscribers get of a job: "
     "DROP INDEX outbox.{name}; " + _ONCE,
     "unique constraint": "constraint {name} can drop or refuse the copies that further subscribers get of a job: "

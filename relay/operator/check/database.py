@@ -17,6 +17,7 @@ from relay.model.destination import Destination
 from relay.operator.check.deployment import check_deployment
 from relay.operator.check.finding import Finding
 
+REACHABLE = Finding("database", "ok", "reachable")
 _DIFFERENCE = "schema difference"
 _GRANT = "grant the role outbox_relay to this user"
 _RESTORE = "its role outbox_relay has lost these grants: run `relay migrate`, which restores them"
@@ -41,11 +42,11 @@ async def check_database(
         yield Finding("database", "fault", f"{server} is a standby, which is read-only: {STANDBY_ADVICE}")
         return
     except PRIVILEGE_MISSING as error:
-        yield Finding("database", "ok", "reachable")
+        yield REACHABLE
         async for finding in _denied(settings, _one_line(error)):
             yield finding
         return
-    yield Finding("database", "ok", "reachable")
+    yield REACHABLE
     for sentence in database_file_faults(settings):
         yield Finding("database", "warning", sentence)
     level: Literal["ok", "warning", "fault"] = "fault" if not schema.usable else "ok"

@@ -26,6 +26,8 @@ UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index
 UNEXPLAINED |= {"keep_function", "forwarder_grants"}
 # The role of replicas must not be able to run it.
 UNEXPLAINED.add("copy_empty")
+# These name the catalog of Citus. In tests/system/citus, `relay check` runs them with the role of replicas.
+UNEXPLAINED |= {"citus_self", "citus_nodes", "citus_writers"}
 
 
 @pytest.mark.parametrize("name", sorted(SQL.keys() - UNEXPLAINED))

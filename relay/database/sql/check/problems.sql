@@ -110,6 +110,13 @@ SELECT f.kind, f.on_table, f.name, f.stops
           FROM relay_table o
           JOIN pg_inherits i ON i.inhparent = o.oid
          UNION ALL
+        -- Citus gives this trigger to each table that it manages. Its own catalog cannot be named where it is missing.
+        SELECT 'distributed', o.name, '', true
+          FROM relay_table o
+          JOIN pg_trigger t ON t.tgrelid = o.oid
+          JOIN pg_proc p ON p.oid = t.tgfoid
+         WHERE p.proname = 'citus_truncate_trigger'
+         UNION ALL
         SELECT a.kind, 'job', a.name, false
           FROM addition a
          UNION ALL

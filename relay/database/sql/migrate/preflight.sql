@@ -23,4 +23,12 @@ SELECT getdatabaseencoding() AS encoding, quote_ident(current_user) AS user,
               WHERE r.relname IN ('job', 'destination', 'attempt', 'operation', 'sample') ORDER BY 1) AS tables,
        ARRAY(SELECT w.name FROM unnest('{outbox_producer,outbox_reader,outbox_relay}'::text[]) AS w (name)
               WHERE w.name NOT IN (SELECT r.rolname FROM pg_roles r) ORDER BY 1) AS missing_roles,
-       (SELECT r.rolsuper OR r.rolcreaterole FROM pg_roles r WHERE r.rolname = current_user) AS may_create_roles
+       (SELECT r.rolsuper OR r.rolcreaterole FROM pg_roles r WHERE r.rolname = current_user) AS may_create_roles,
+       EXISTS (SELECT FROM pg_extension e WHERE e.extname = 'citus') AS is_citus,
+       -- Citus gives this trigger to each table that it manages. Its own catalog cannot be named where it is missing.
+       ARRAY(SELECT quote_ident(r.relname)
+               FROM relation r
+               JOIN pg_trigger t ON t.tgrelid = r.oid
+               JOIN pg_proc f ON f.oid = t.tgfoid
+              WHERE f.proname = 'citus_truncate_trigger' ORDER BY 1) AS distributed,
+       EXISTS (SELECT FROM pg_proc f JOIN outbox p ON p.oid = f.pronamespace WHERE f.proname = 'route') AS has_functions

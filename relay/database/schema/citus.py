@@ -1,0 +1,55 @@
+"""Keeps a migration on one node of Citus, and refuses a schema that Citus has distributed."""
+
+from psycopg import AsyncConnection, errors, sql
+
+from relay.database.schema.preflight import Preflight
+from relay.database.statements import SQL
+from relay.errors import SchemaError
+from relay.rules.citus import COORDINATOR
+
+DISTRIBUTED = (
+    "Citus manages outbox.{table}, but the order and the locks of jobs need ordinary tables on one node: "
+    "docs/deploy/citus.md shows how to undo that, and how to spread jobs over the workers"
+)
+_COPIES = (
+    "schema outbox has the relay's functions but none of its tables, as on a worker to which Citus copied those of the "
+    "coordinator: on this node, run SET citus.enable_ddl_propagation = off; ALTER SCHEMA outbox RENAME TO "
+    "outbox_copies; then `relay migrate` again"
+)
+_ROLE_TRIES = 20
+
+
+def refuse_citus(found: Preflight) -> None:
+    """Raises SchemaError if Citus manages a table of the schema, or has copied the schema's functions to this node."""
+    if found.distributed:
+        raise SchemaError(DISTRIBUTED.format(table="job" if "job" in found.distributed else found.distributed[0]))
+    if found.is_citus and found.has_functions and not (found.has_migrations or found.tables):
+        raise SchemaError(_COPIES)
+
+
+async def confine_to_node(connection: AsyncConnection, found: Preflight, *, endpoints: bool) -> None:
+    """Creates the missing roles, and makes the session's later statements change only its own node of Citus.
+
+    The coordinator creates the roles on every node. Otherwise CREATE ROLE … IN ROLE outbox_producer, which Citus
+    repeats on each worker, would fail on those without an outbox. A worker cannot leave its roles to the migration,
+    which may not see one that the coordinator commits meanwhile.
+    """
+    roles = [*found.missing_roles, *(["outbox_endpoints"] if endpoints and found.may_create_roles else [])]
+    [(group, *_)] = await (await connection.execute(SQL["citus_self"])).fetchall()
+    if group == COORDINATOR:
+        await _create_roles(connection, roles)
+    await connection.execute(SQL["citus_local_settings"])
+    await _create_roles(connection, roles)
+
+
+async def _create_roles(connection: AsyncConnection, roles: list[str]) -> None:
+    for tries_left in reversed(range(_ROLE_TRIES)):
+        try:
+            for (role,) in await (await connection.execute(SQL["missing_roles"], {"roles": roles})).fetchall():
+                await connection.execute(sql.SQL("CREATE ROLE {} NOLOGIN").format(sql.Identifier(role)))
+        except (errors.UniqueViolation, errors.DuplicateObject):
+            # Another node is being migrated at this moment. Citus accepts a role that already exists on a worker.
+            if not tries_left:
+                raise
+        else:
+            return

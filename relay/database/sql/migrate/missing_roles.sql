@@ -1,0 +1,5 @@
+-- Those of the roles that do not exist.
+--
+-- locks   none.
+-- order   by name.
+SELECT w.name FROM unnest(%(roles)s::text[]) AS w (name) WHERE to_regrole(w.name) IS NULL ORDER BY w.name

@@ -1,0 +1,55 @@
+"""Each test has servers of its own, since roles belong to a server."""
+
+import asyncio
+import os
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+from tests.support.replica import Installation
+from tests.system.citus.cluster import OPTIONS, Cluster
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Gives each test of this folder time for three servers."""
+    item.add_marker(pytest.mark.timeout(600))
+
+
+@pytest.fixture(scope="session")
+def _originals() -> Iterator[list[Postgres]]:
+    """Three stopped servers with the extension. Citus would take copies of one server for the same node."""
+    if not (folder := os.environ.get("RELAY_TEST_CITUS")):
+        pytest.skip("needs a PostgreSQL with the extension citus: set RELAY_TEST_CITUS to the folder of its programs")
+    with Sandbox() as one, Sandbox() as two, Sandbox() as three:
+        originals = [Postgres(each, binaries=Path(folder), options=OPTIONS) for each in (one, two, three)]
+        for each in originals:
+            with each, psycopg.connect(each.dsn(), autocommit=True) as connection:
+                connection.execute("CREATE EXTENSION citus")
+        yield originals
+
+
+@pytest.fixture
+async def servers(_originals: list[Postgres], sandbox: Sandbox, tmp_path: Path) -> AsyncIterator[Cluster]:
+    """Three servers that do not know each other yet."""
+    with Sandbox() as one, Sandbox() as two, Sandbox() as three:
+        servers = []
+        for own, original in zip((one, two, three), _originals, strict=True):
+            server = Postgres(own, binaries=original.binaries, options=OPTIONS, tcp=True)
+            await asyncio.to_thread(subprocess.run, ["cp", "-a", original.home, server.home], check=True)
+            await asyncio.to_thread(server.start)
+            servers.append(server)
+        installation = Installation(sandbox, tmp_path, servers[0].dsn())
+        yield Cluster(servers, installation)
+        await installation.close()
+
+
+@pytest.fixture
+async def cluster(servers: Cluster) -> Cluster:
+    """A coordinator and two workers, without an outbox."""
+    await servers.form()
+    return servers

@@ -1,0 +1,65 @@
+"""The outbox on the coordinator of Citus."""
+
+import pytest
+
+from tests.support.pages import snippet
+from tests.support.receiver import Receiver
+from tests.system.citus.cluster import PAGE, Cluster
+
+HAS_SCHEMA = "SELECT to_regnamespace('outbox') IS NOT NULL"
+
+
+async def test_a_job_commits_with_rows_on_the_workers_while_a_replica_listens(
+    cluster: Cluster, receiver: Receiver
+) -> None:
+    cluster.configure_coordinator(receiver.url())
+    await cluster.install()
+    await cluster.installation.start()
+    statements = snippet(PAGE, "sql coordinator")
+    await cluster.run(statements.replace("COMMIT", "ROLLBACK"), user="shop")
+    # A replica is idle, so the INSERT notifies, and both workers prepare their part.
+    idle = "BEGIN; UPDATE orders SET version = 1; SELECT pg_notify('any', '');"
+    await cluster.run(statements.replace("BEGIN;", idle), user="shop")
+    [arrival] = await receiver.wait_for(1)
+    assert (arrival.body, "Relay-Database" in arrival.headers) == (b'{"order_id": 42}', False)
+    assert await cluster.run("SELECT count(*) FROM outbox.job") == [(1,)]
+    assert [await cluster.run(HAS_SCHEMA, group=group) for group in (1, 2)] == [[(False,)]] * 2
+    [(level, sentence)] = await cluster.findings()
+    assert (level, sentence.partition(", with Citus ")[0]) == ("ok", "the outbox is on the coordinator")
+
+
+async def test_settings_that_hand_new_tables_to_citus_leave_the_outbox_alone(cluster: Cluster) -> None:
+    for name in ("use_citus_managed_tables", "enable_schema_based_sharding"):
+        await cluster.run(f"ALTER ROLE owner SET citus.{name} = on")
+    cluster.configure_coordinator()
+    await cluster.relay("migrate")
+    assert await cluster.run("SELECT count(*) FROM pg_dist_partition") == [(0,)]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "DROP INDEX outbox.job_running; SELECT create_distributed_table('outbox.job', 'id')",
+        "SELECT create_reference_table('outbox.job')",
+    ],
+)
+async def test_a_table_that_citus_manages_is_refused(cluster: Cluster, statement: str) -> None:
+    cluster.configure_coordinator()
+    await cluster.install()
+    await cluster.psql(f"SET citus.enable_unsafe_triggers = on; {statement}")
+    for command in ("check", "migrate", "run"):
+        done = await cluster.relay(command, code=None)
+        assert "Citus manages outbox.job" in done.output + done.error
+
+
+async def test_the_page_takes_a_table_back_from_citus(cluster: Cluster) -> None:
+    cluster.configure_coordinator()
+    await cluster.install()
+    await cluster.run(snippet(PAGE, "sql coordinator"), user="shop")
+    await cluster.run("SELECT citus_add_local_table_to_metadata('outbox.job')")
+    assert "Citus manages outbox.job" in (await cluster.relay("check", code=1)).output
+    await cluster.shell(snippet(PAGE, "sh undo"), COORDINATOR_DSN=cluster.dsn())
+    for arguments in (["migrate"], ["advance-ids"], ["check", "--schema"]):
+        await cluster.relay(*arguments)
+    await cluster.run(snippet(PAGE, "sql coordinator"), user="shop")
+    assert await cluster.run("SELECT count(DISTINCT id) FROM outbox.job") == [(2,)]
