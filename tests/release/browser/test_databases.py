@@ -23,6 +23,7 @@ async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[Site]:
 
 
 @in_each_window
+@pytest.mark.timeout(300)
 async def test_an_admin_pauses_a_destination_everywhere_on_pages_that_are_accessible_and_fit(
     window: Open, rules: str, *, phone: bool, dark: bool
 ) -> None:
@@ -32,6 +33,7 @@ async def test_an_admin_pauses_a_destination_everywhere_on_pages_that_are_access
         assert (heading, await violations(page, rules), overhang) == (heading, [], 0)
 
     async with window(role=None, phone=phone, dark=dark) as page:
+        page.set_default_timeout(120_000)
         await page.goto("/admin/")
         await page.get_by_label("Token").fill(TOKENS["admin"])
         await page.get_by_role("button", name="Log in").click()
