@@ -190,8 +190,16 @@ def new_database(postgres: Postgres, _numbers: Iterator[int]) -> str:
 
 
 @pytest.fixture
-def several(postgres: Postgres, template: str, _numbers: Iterator[int]) -> Callable[..., dict[str, str]]:
+def several(postgres: Postgres, template: str, _numbers: Iterator[int]) -> Iterator[Callable[..., dict[str, str]]]:
     """Creates a migrated database of this test's own for each name that it is given; returns their DSNs by name."""
-    return lambda *names: {
-        name: postgres.create_database(f"{name}_{next(_numbers)}", template=template) for name in names
-    }
+    created = []
+
+    def create(name: str) -> str:
+        created.append(f"{name}_{next(_numbers)}")
+        return postgres.create_database(created[-1], template=template)
+
+    yield lambda *names: {name: create(name) for name in names}
+    # Left to the end of the session, the files of a hundred databases would take minutes to delete.
+    with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
+        for name in created:
+            connection.execute(f'DROP DATABASE IF EXISTS "{name}" WITH (FORCE)')

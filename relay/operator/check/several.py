@@ -76,7 +76,7 @@ class Survey:
         sentence = (
             f"{' and '.join(sorted([other, database]))} both have a job for {destination} with the idempotency key "
             f"{key}, so its receiver may drop one of them: put {DATABASE_FIELD} into "
-            f"destinations.{destination}.key_suffix (docs/deploy/several-databases.md)"
+            f"destinations.{destination}.key_suffix as in docs/deploy/merging-relays.md#keep-the-keys"
         )
         self._collisions.setdefault(destination, Finding("keys", "warning", sentence))
 

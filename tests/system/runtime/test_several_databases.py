@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, event, form_token_of
+from tests.integration.web.site import log_in
 from tests.support.endpoints import KEY, SECTION
 from tests.support.pages import snippet
 from tests.support.ports import free_port
@@ -66,17 +67,18 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
     assert Counter(origins(await receiver.wait_for(60))) == dict.fromkeys(NAMES, 20)
 
     options = {"timeout": PATIENCE_S, "trust_env": False}
-    bearer = {"Authorization": f"Bearer {TOKEN}"}
+    bearer = {"Authorization": f"Bearer {TOKEN}", "Origin": f"http://127.0.0.1:{web_port}"}
     async with (
         httpx.AsyncClient(base_url=f"http://127.0.0.1:{web_port}/admin", headers=bearer, **options) as admin,
         httpx.AsyncClient(base_url=f"http://127.0.0.1:{portal_port}", **options) as portal,
     ):
-        overview = (await admin.get("/", follow_redirects=True)).text
+        await log_in(admin, TOKEN, base="")
+        overview = (await admin.get("/")).text
         assert [name for name in NAMES if f"/admin/databases/{name}" not in overview] == []
         for number, (name, dsn) in enumerate(dsns.items(), 1):
             tenant = f"/api/v1/databases/{name}/tenants/acme"
             added = await admin.post(f"{tenant}/endpoints", json={"url": receiver.url(f"/{name}"), "topics": ["*"]})
-            assert added.status_code == 201, added.text
+            assert added.status_code == 200, added.text
             [(job_id,)] = await run(dsn, OF_ACME, f"for-{name}")
             arrival = (await receiver.wait_for(60 + number))[-1]
             assert (arrival.path, json.loads(arrival.body)) == (f"/{name}", f"for-{name}")

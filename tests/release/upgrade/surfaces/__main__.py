@@ -8,6 +8,7 @@ from pathlib import Path
 
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces import lists
+from tests.release.upgrade.surfaces.databases import of_databases
 from tests.release.upgrade.surfaces.databases_api import of_databases_api
 from tests.release.upgrade.surfaces.declared import declared
 from tests.release.upgrade.surfaces.endpoints import of_endpoints
@@ -23,7 +24,7 @@ def find() -> set[str]:
 
 async def _scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
     found = await observed(sandbox, postgres, folder) | await of_endpoints(sandbox, postgres, folder)
-    return found | await of_databases_api(postgres)
+    return found | await of_databases(sandbox, postgres, folder) | await of_databases_api(postgres)
 
 
 def main() -> None:

@@ -1,0 +1,43 @@
+"""What commands, a receiver and the log show with several databases."""
+
+from pathlib import Path
+
+from relay.local.sandbox import Sandbox
+from tests.release.upgrade.surfaces.commands import keys
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+from tests.system.runtime.several import insert, named
+
+_BEFORE = ("migrate", "sync --json")
+_AFTER = ("job list --json", "pause shop --why test", "status --json", "operations --json", "job show 1")
+
+
+async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+    """Runs the scenario with one database that works and one that does not exist."""
+    dsns = {"north": postgres.create_database("surfaces_several"), "south": postgres.dsn("gone")}
+    installation = Installation(sandbox, folder, dsns["north"])
+    async with Receiver() as receiver:
+        installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}}, databases=named(dsns))
+        try:
+            found = await _run(installation, _BEFORE)
+            await insert(dsns["north"])
+            replica = await installation.start()
+            [arrival] = await receiver.wait_for(1)
+            events = [await replica.event(name) for name in ("database_served", "database_unserved")]
+            await replica.stop()
+            found |= await _run(installation, _AFTER)
+        finally:
+            await installation.close()
+    found |= {f"log {each['event']}: field {field}" for each in events for field in each}
+    return found | {f"header {name}" for name in arrival.headers}
+
+
+async def _run(installation: Installation, lines: tuple[str, ...]) -> set[str]:
+    found = set()
+    for line in lines:
+        done = await installation.command(*line.split())
+        found.add(f"exit relay {line}, with a database missed: {done.code}")
+        if "--json" in line:
+            found |= keys(f"{line}, with databases", done.output)
+    return found
