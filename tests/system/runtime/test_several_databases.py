@@ -1,13 +1,14 @@
 """Follows docs/deploy/several-databases.md, with two replicas."""
 
 import json
+import re
 from collections import Counter
 
 import httpx
 import pytest
 import yaml
 
-from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, event, form_token_of
+from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, form_token_of
 from tests.integration.web.site import log_in
 from tests.support.endpoints import KEY, SECTION
 from tests.support.pages import snippet
@@ -19,9 +20,7 @@ from tests.system.runtime.several import dbname, insert, origins, run
 PAGE = "docs/deploy/several-databases.md"
 NAMES = ("north", "south", "west")
 TOKEN = "the-token-of-the-administrator"
-OF_ACME = (
-    "INSERT INTO outbox.job (topic, tenant, payload) VALUES ('invoice.sent', 'acme', to_jsonb(%s::text)) RETURNING id"
-)
+OF_ACME = "INSERT INTO outbox.job (topic, tenant, payload) VALUES ('invoice.sent', 'acme', to_jsonb(%s::text))"
 
 
 @pytest.fixture
@@ -79,12 +78,13 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
             tenant = f"/api/v1/databases/{name}/tenants/acme"
             added = await admin.post(f"{tenant}/endpoints", json={"url": receiver.url(f"/{name}"), "topics": ["*"]})
             assert added.status_code == 200, added.text
-            [(job_id,)] = await run(dsn, OF_ACME, f"for-{name}")
+            await run(dsn, OF_ACME, f"for-{name}")
             arrival = (await receiver.wait_for(60 + number))[-1]
             assert (arrival.path, json.loads(arrival.body)) == (f"/{name}", f"for-{name}")
             assert "Relay-Database" not in arrival.headers
             customer = await enter(portal, (await admin.post(f"{tenant}/portal/link", json={})).json()["url"])
-            assert f"for-{name}" in await customer.read(event(job_id))
+            [event] = set(re.findall(r'(/events/[\w-]{8,})"', (await customer.get("/events")).text))
+            assert f"for-{name}" in await customer.read(event)
 
 
 async def test_a_listed_database_is_added_and_removed_without_a_restart(installation, receiver: Receiver, empty):
