@@ -60,7 +60,7 @@ paths:
             deprecated: true
             description: >-
               The last hour of the answering replica since its start, oldest first, whatever the `period` is. Use
-              `steps`, which covers all replicas.
+              `steps`, which covers all replicas. With several databases, these minutes count no attempt.
             type: array
             minItems: 60
             maxItems: 60
@@ -336,7 +336,7 @@ adds:
         deprecated: true
         description: >-
           The share of the answering replica's attempts in the last hour that delivered; null without attempts. Use
-          `status.last_hour.success_ratio`, which covers all replicas.
+          `status.last_hour.success_ratio`, which covers all replicas. With several databases, it is always null.
         type: [number, 'null']
         minimum: 0
         maximum: 1
