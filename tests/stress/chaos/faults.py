@@ -98,15 +98,14 @@ class Faults:
 
     async def _kill(self) -> None:
         name = await self._replica()
-        self._struck(name)
-        self._fleet.signal(name, signal.SIGKILL)
+        self._strike(name, signal.SIGKILL)
         await self._fleet.ended(name)
         await asyncio.sleep(self._rng.uniform(0.0, 1.0))
         await self._fleet.start(name)
 
     async def _freeze(self) -> None:
         name = await self._replica()
-        self._struck(name)
+        self._strike(name, signal.SIGSTOP)
         await self._fleet.freeze(name, self._freeze_s)
 
     async def _stop(self) -> None:
@@ -148,12 +147,14 @@ class Faults:
         await redrive(dsn, ids, force=False)
         self.redriven += len(ids)
 
-    def _struck(self, name: str) -> None:
-        """Takes note of a replica that is about to stop moving."""
-        now = datetime.now(UTC)
+    def _strike(self, name: str, number: signal.Signals) -> None:
+        """Makes a replica stop moving, and takes note of the time."""
+        began = datetime.now(UTC)
+        self._fleet.signal(name, number)
+        blow = Blow(name, began, datetime.now(UTC) + _SIGNAL)
         self.kills += 1
         for member in self._members:
-            member.blows.append(Blow(name, now, now + _SIGNAL))
+            member.blows.append(blow)
 
 
 async def dead(connection: AsyncConnection) -> list[int]:
