@@ -75,7 +75,9 @@ async def _receive(connection: Connection, on_notify: Callable[[str], None], for
     try:
         await asyncio.wait([lost], timeout=for_s)
     finally:
-        loop.remove_reader(socket)
+        # libpq closes a lost socket, so its number may belong to another connection by now.
+        if not lost.done():
+            loop.remove_reader(socket)
     if lost.done():
         lost.result()
 

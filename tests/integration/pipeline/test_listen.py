@@ -1,7 +1,9 @@
 """The listener reports each NOTIFY, and when it may have missed one."""
 
 import asyncio
+import fcntl
 import random
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -9,6 +11,7 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
+from relay.database.connection import notifications
 from relay.pipeline.listen import Listener
 from tests.conftest import POOLER, Connection
 from tests.support.postgres import Postgres
@@ -103,3 +106,20 @@ async def test_an_old_connection_is_replaced_without_a_pause(database: str, repo
     assert listener.failures == 0
     task.cancel()
     await asyncio.wait([task])
+
+
+async def test_a_lost_connection_leaves_the_next_owner_of_its_file_descriptor_alone(postgres: Postgres) -> None:
+    loop = asyncio.get_running_loop()
+    async with await psycopg.AsyncConnection.connect(postgres.dsn(), autocommit=True) as connection:
+        number = connection.pgconn.socket
+        with socket.socket() as spare, psycopg.connect(postgres.dsn(), autocommit=True) as other:
+            receiving = asyncio.create_task(notifications._receive(connection, lambda _: None, 60))
+            other.execute("SELECT pg_terminate_backend(%s)", (connection.info.backend_pid,))
+            # libpq closes the socket, and the task goes on two turns of the event loop later.
+            while not connection.closed and not receiving.done():
+                await asyncio.sleep(0)
+            with socket.socket(fileno=fcntl.fcntl(spare, fcntl.F_DUPFD, number)) as successor:
+                loop.add_reader(successor, lambda: None)
+                [lost] = await asyncio.gather(receiving, return_exceptions=True)
+                assert loop.remove_reader(successor)
+    assert isinstance(lost, psycopg.OperationalError)
