@@ -222,6 +222,7 @@ CASES = {
     "unrouted": given("unrouted", {"cap": 10}),
     "route_later": given("route_later", {}),
     "route_skipped": given("route_skipped", {"width": 64}),
+    "newest_keys": given("newest_keys", {"most": 64, "destinations": ["shop"]}),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
     "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
     "beat": given("beat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}),

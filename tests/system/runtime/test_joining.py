@@ -41,7 +41,8 @@ async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_o
     await insert(new_database, 3, entities=1)
     replica.signal(signal.SIGCONT)
     await replica.event("database_synced", database="acme", level="info")
-    await insert(new_database, 1, entities=1)
+    fourth = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES (%s, %s, %s, '{}')"
+    await run(new_database, fourth, "order.paid", "order-0", "key-4")
     arrivals = await receiver.wait_for(8)
     for path in ("/hook", "/search"):
         assert [each.key for each in arrivals if each.path == path] == ["key-1", "key-2", "key-3", "key-4"]
