@@ -57,6 +57,12 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
     return make_conninfo(texts[0], **replaced) if replaced else texts[0]
 
 
+def address_of(dsn: Secret) -> list[str | None]:
+    """Return the parameters that say to which database a connection string leads."""
+    parts = parameters(dsn.get_secret_value()) or {}
+    return [parts.get(key) for key in ("host", "hostaddr", "port", "dbname", "service")]
+
+
 def holds_secret(text: str) -> bool:
     """Whether a valid connection string contains a password."""
     parts = parameters(text) or {}

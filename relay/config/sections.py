@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from relay.config.dsn import current_dsn
+from relay.config.dsn import address_of, current_dsn
 from relay.config.secrets import Secret
 from relay.config.value_types import (
     Dsn,
@@ -70,9 +70,9 @@ class DatabaseSection(Section):
 
     @property
     def place(self) -> object:
-        """Equal for two sections that open their connections alike. A file counts by its name, as it is read again."""
-        secrets = (self.dsn, self.password, self.listen_dsn)
-        return [each and (each.file or each) for each in secrets], self._address
+        """Equal for two sections that can share connections. Credentials in a file may differ, as it is read again."""
+        secrets = [each and (each.file or each) for each in (self.dsn, self.password, self.listen_dsn)]
+        return secrets, [address_of(each) for each in (self.dsn, self.listen_dsn) if each], self._address
 
     def of(self, name: str, address: Mapping[str, str]) -> Self:
         """Make this the section of one of several databases; `address` replaces parameters of libpq."""

@@ -89,6 +89,11 @@ class Job:
         self.key = self.id, self.idempotency_key, self.database
         self.is_retry = self.attempts > 1
 
+    def is_same_event(self, other: "Job") -> bool:
+        """Whether a receiver would get the same topic, entity, tenant and payload from both jobs."""
+        own = self.topic, self.entity_key, self.tenant, self.body
+        return own == (other.topic, other.entity_key, other.tenant, other.body)
+
 
 @_value
 class Answer:

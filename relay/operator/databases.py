@@ -11,7 +11,7 @@ from relay.errors import NotFoundError
 from relay.rules.database_list import MOST_ROWS, Checked, Listed, checked, list_fault
 
 _EMPTY = (
-    "the list has become empty, which is more often a mistake than not, so its databases stay in use; "
+    "the list has become empty or has no valid row, which is usually a mistake, so its databases stay in use; "
     "if that is meant, restart the replicas"
 )
 
@@ -61,8 +61,8 @@ class Directory:
     def _take(self, found: Checked | str) -> None:
         if isinstance(found, str):
             self.list_fault = found
-        elif self._rows and not (found.rows or found.faults):
-            self.list_fault = _EMPTY
+        elif self._rows and not found.rows and self._rows.keys().isdisjoint(found.faults):
+            self.list_fault, self.row_faults = _EMPTY, found.faults
         else:
             before = [{"name": name, **self._rows[name].address} for name in found.faults if name in self._rows]
             # A host that the configuration has ceased to allow is not kept.
@@ -101,3 +101,8 @@ async def identity(database: Database) -> str:
     """Returns a text that is the same for two names of one database, and differs for all others, copies included."""
     [[(found,)]] = await database.transact(("identity", {}))
     return str(found)
+
+
+def oid_of(found: str | None) -> str | None:
+    """Returns the part of an identity that stays through a restart or a failover."""
+    return found and found.rpartition(" ")[2]

@@ -344,10 +344,11 @@ class Dispatcher:
 
     def _settle_newest(self, queue: DestinationQueue, newest: Job, settlement: Settlement) -> Settlement:
         """Returns the settlement of a request whose job was claimed again while it was open."""
-        if settlement.status == "done":
+        # If another database has taken the place of this one, the same id and key may belong to another event.
+        if settlement.status == "done" and newest.is_same_event(settlement.job):
             self._count_bytes(queue, -len(newest.body))
             return replace(settlement, job=newest)
-        # The failure belongs to the older claim. The newest one makes an attempt of its own, if it still may.
+        # The outcome belongs to the older claim. The newest one makes an attempt of its own, if it still may.
         if self._serves(queue) and newest.database not in self._stopped:
             queue.put(newest)
         else:

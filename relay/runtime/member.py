@@ -13,7 +13,7 @@ from relay.database.connection.faults import ERRORS, explained, raise_if_cancell
 from relay.database.schema.migrate import compare
 from relay.errors import RelayError, SchemaError
 from relay.model.loop import LoopName
-from relay.operator.databases import identity
+from relay.operator.databases import identity, oid_of
 from relay.operator.registry import Destinations
 from relay.runtime.outbox.outbox import Outbox
 from relay.runtime.outbox.registry import RegistryKeeper
@@ -119,7 +119,7 @@ class Member:
             self._looked_s, self._twin = time.monotonic(), None
 
     async def _serve(self) -> None:
-        """Serves the database until `stop`, or until an earlier name turns out to be the same database."""
+        """Serves the database until `stop`, or until `_watch` returns."""
         async with contextlib.AsyncExitStack() as stack:
             await self._unless_stopped(self._prepare(stack))
             if (outbox := self.outbox) is None:
@@ -166,15 +166,22 @@ class Member:
         return self._twin is not None
 
     async def _watch(self, outbox: Outbox) -> None:
-        """Returns once the database turns out to be a duplicate."""
+        """Returns once the database turns out to be a duplicate, or another one has taken its place."""
         while True:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(outbox.in_doubt.wait(), _IDENTITY_S)
             outbox.in_doubt.clear()
-            with contextlib.suppress(*ERRORS):
+            before = self.identity
+            try:
                 if await self._is_duplicate(outbox):
                     return
-            raise_if_cancelled()
+            except ERRORS:
+                raise_if_cancelled()
+                await asyncio.sleep(_LONGEST_PAUSE_S)
+                outbox.in_doubt.set()
+            if oid_of(self.identity) != oid_of(before):
+                event(logging.WARNING, "database_replaced", advice="if it is a restored copy, see relay advance-ids")
+                return
 
     async def _unless_stopped(self, work: Awaitable[object]) -> None:
         """Awaits `work`, and cancels it at `stop`."""

@@ -88,3 +88,10 @@ async def test_a_host_that_is_no_longer_allowed_is_left(listing):
     query = rows("('acme', '127.0.0.1')", columns="name, host")
     assert "acme" in (await listing(query)).members
     assert "acme" not in (await listing(query, hosts=[])).members
+
+
+async def test_a_list_of_only_faulty_new_rows_counts_as_empty(listing):
+    await listing(rows("('acme', 'acme')"))
+    found = await listing(rows("('ACME', 'acme')"))
+    assert list(found.members) == ["north", "acme"]
+    assert ["has become empty" in found.faults[0], "'ACME' is no name" in found.faults[1]] == [True, True]

@@ -525,3 +525,14 @@ async def test_a_claim_for_a_removed_destination_waits_for_the_request(outcome: 
         assert ("one 2", outcome) in await claims.settled(2 if released_ids else 1)
     assert released(harness) == released_ids
     assert harness.most_running == 1
+
+
+async def test_an_open_request_does_not_deliver_another_job_with_the_same_id_and_key() -> None:
+    """That happens if another database takes the place of the one that the request came from."""
+    harness, other = Harness(), replace(job(1), claims=2, body=b"of another database")
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1)])
+        dispatcher.accept([other])
+        assert (await harness.end(job(1))).job == job(1)
+        assert (await harness.end(other)).job == other

@@ -12,6 +12,7 @@ from relay.database.schema.migrate import migrate
 from tests.support.endpoints import KEY, SECTION
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
+from tests.support.replica import PATIENCE_S
 from tests.system.runtime.several import Control, dbname, insert, named, origins, run
 
 
@@ -64,7 +65,7 @@ async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation
     await insert(dsns["leaves"])
     await receiver.wait_arrived(1)
     await control.remove("leaves")
-    while await run(dsns["leaves"], "SELECT FROM outbox.replica"):
+    while await run(dsns["leaves"], "SELECT name FROM outbox.replica"):
         pass
     answer.set()
     assert (await replica.event("database_left", database="leaves"))["unfinished"] is False
@@ -238,3 +239,36 @@ async def test_a_missing_catalogue_is_written_at_the_same_generation(installatio
     await (await installation.start()).event("database_served", database="acme")
     assert await run(dsns["acme"], "SELECT count(*) FROM outbox.topic") == [(len(SECTION["topics"]),)]
     assert await run(dsns["acme"], "SELECT topics FROM outbox.destination") == [(["other"],)]
+
+
+async def test_a_file_with_another_address_drains_the_database_and_connects_anew(
+    installation, receiver: Receiver, several, tmp_path
+):
+    dsns, file = several("old", "new"), tmp_path / "dsn"
+    file.write_text(dsns["old"])
+    installation.configure(shop(receiver), databases={"named": {"acme": {"dsn": {"file": str(file)}}}})
+    replica = await installation.start()
+    await replica.event("database_served")
+    await insert(dsns["new"])
+    (tmp_path / "next").write_text(dsns["new"])
+    (tmp_path / "next").replace(file)
+    replica.signal(signal.SIGHUP)
+    assert [each.body.decode() for each in await receiver.wait_for(1)] == [f'"{dbname(dsns["new"])}"']
+    await run(dsns["new"], f'DROP DATABASE "{dbname(dsns["old"])}"')
+
+
+async def test_a_database_that_is_dropped_and_created_again_is_synced(
+    installation, receiver: Receiver, several, postgres, template
+):
+    dsns = several("acme")
+    installation.configure(shop(receiver), databases=named(dsns))
+    replica = await installation.start()
+    await replica.event("database_served")
+    await run(postgres.dsn(), f'DROP DATABASE "{dbname(dsns["acme"])}" WITH (FORCE)')
+    postgres.create_database(dbname(dsns["acme"]), template=template)
+    await replica.event("database_replaced", database="acme")
+    async with asyncio.timeout(PATIENCE_S):
+        while not await run(dsns["acme"], "SELECT name FROM outbox.destination"):
+            pass
+    await insert(dsns["acme"])
+    assert origins(await receiver.wait_for(1)) == ["acme"]
