@@ -16,7 +16,8 @@ _AFTER = ("job list --json", "pause shop --why test", "status --json", "operatio
 async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
     """Runs the scenario with one database that works and one that does not exist."""
     dsns = {"north": postgres.create_database("surfaces_several"), "south": postgres.dsn("gone")}
-    installation = Installation(sandbox, folder, dsns["north"])
+    (folder / "databases").mkdir()
+    installation = Installation(sandbox, folder / "databases", dsns["north"])
     async with Receiver() as receiver:
         installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}}, databases=named(dsns))
         try:
