@@ -2,11 +2,14 @@
 
 from pathlib import Path
 
+import psycopg
+
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces.commands import keys
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
+from tests.support.table import until
 from tests.system.runtime.several import insert, named
 
 _BEFORE = ("migrate", "sync --json")
@@ -26,6 +29,8 @@ async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
             replica = await installation.start()
             [arrival] = await receiver.wait_for(1)
             events = [await replica.event(name) for name in ("database_served", "database_unserved")]
+            async with await psycopg.AsyncConnection.connect(dsns["north"], autocommit=True) as connection:
+                await until(connection, "SELECT EXISTS (SELECT FROM outbox.traffic WHERE delivered > 0)")
             await replica.stop()
             found |= await _run(installation, _AFTER)
         finally:
