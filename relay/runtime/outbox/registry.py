@@ -58,13 +58,18 @@ class RegistryKeeper:
         if found is None:
             return
         self._on_synced()
-        generations = {"generation": generation, "from_generation": found.from_generation}
-        if found.gaps:
-            advice = "these destinations lack jobs that were inserted until then; see `relay backfill --help`"
-            gap = {"destinations": found.gaps, "until": found.until.isoformat(), "advice": advice}
-            event(logging.WARNING, "database_synced", fault=None, **generations, **gap)
-        else:
-            event(logging.INFO, "database_synced", fault=None, **generations)
+        if not found.gaps:
+            event(logging.INFO, "database_synced", generation=generation, from_generation=found.from_generation)
+            return
+        event(
+            logging.WARNING,
+            "database_synced",
+            generation=generation,
+            from_generation=found.from_generation,
+            destinations=found.gaps,
+            until=found.until.isoformat(),
+            advice="these destinations lack jobs that were inserted until then; see `relay backfill --help`",
+        )
 
 
 async def report_differences(
