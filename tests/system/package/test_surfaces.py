@@ -7,10 +7,8 @@ import pytest
 from relay.cli.main import main
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces import lists, shapes
-from tests.release.upgrade.surfaces.databases_api import of_databases_api
+from tests.release.upgrade.surfaces.__main__ import scenarios
 from tests.release.upgrade.surfaces.declared import declared
-from tests.release.upgrade.surfaces.endpoints import of_endpoints
-from tests.release.upgrade.surfaces.observed import observed
 from tests.support.postgres import Postgres
 
 RELEASES = lists.releases()
@@ -21,9 +19,7 @@ RELEASES = lists.releases()
 async def test_every_surface_of_every_release_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
-    today = declared() | await observed(sandbox, postgres, tmp_path)
-    today |= await of_endpoints(sandbox, postgres, tmp_path)
-    today |= await of_databases_api(postgres)
+    today = declared() | await scenarios(sandbox, postgres, tmp_path)
     missing = [f"{release.name}: {entry}" for release in RELEASES for entry in release.missing(today)]
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 

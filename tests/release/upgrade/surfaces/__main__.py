@@ -19,10 +19,11 @@ from tests.support.postgres import Postgres
 def find() -> set[str]:
     """Returns the surfaces of the working tree."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, tempfile.TemporaryDirectory() as folder:
-        return declared() | asyncio.run(_scenarios(sandbox, postgres, Path(folder)))
+        return declared() | asyncio.run(scenarios(sandbox, postgres, Path(folder)))
 
 
-async def _scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+async def scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+    """Returns the surfaces that only a running installation shows."""
     found = await observed(sandbox, postgres, folder) | await of_endpoints(sandbox, postgres, folder)
     return found | await of_databases(sandbox, postgres, folder) | await of_databases_api(postgres)
 
