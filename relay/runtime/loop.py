@@ -73,6 +73,7 @@ class Loop:
         """Runs until `stop`. The first step begins after `after_s`, or at `wake`."""
         if after_s:
             await self._wait(after_s)
+            self._woken.clear()
         while not self._stopping:
             began_s = time.monotonic()
             pause_s = await self._try_step()

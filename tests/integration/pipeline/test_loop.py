@@ -155,3 +155,18 @@ async def test_a_stopped_loop_finishes_its_current_step() -> None:
         loop.stop()
         advance.set()
     assert finished.is_set()
+
+
+async def test_a_loop_that_starts_late_keeps_the_pause_after_its_first_step():
+    steps = asyncio.Queue()
+
+    async def step():
+        steps.put_nowait(None)
+        return NEVER
+
+    loop = Loop("test", step, random.Random(1))
+    running = asyncio.create_task(loop.run(after_s=0.001))
+    await steps.get()
+    loop.stop()
+    await running
+    assert steps.empty()
