@@ -32,6 +32,12 @@ class Supply(AsyncConnectionPool[Connection]):
             self._waiting = deque(each for each in self._waiting if each.error is None)
             raise
 
+    def _maybe_grow_pool(self) -> None:
+        """psycopg_pool would open a second connection for a first borrower that comes before the first connection."""
+        is_first = self.get_stats().get("requests_num") == 1
+        if not (is_first and self.min_size and self._login.failure is None and self._login.refusal is None):
+            super()._maybe_grow_pool()
+
     async def putconn(self, conn: Connection) -> None:
         """Takes a connection back. One that is too old stays while the cloud gives no token for its successor."""
         if conn._expire_at <= time.monotonic() + _REPRIEVE_S and self._login.lacks_token():  # noqa: SLF001

@@ -25,6 +25,12 @@ async def test_a_quiet_pool_returns_to_one_connection_although_its_borrowers_mee
             await asyncio.sleep(0.03)  # the pause of the loops
 
 
+async def test_the_first_borrower_waits_for_the_connection_that_is_being_opened(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        await one_session(pool)
+        assert pool.pool()["pool_size"] == 1
+
+
 async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
     used: set[int] = set()
 
