@@ -10,6 +10,8 @@ from relay.model.sleep import Visited
 _LONGEST_TIDY_S = 3_600.0
 # Replicas visit a database within this many seconds of each other, and within a tenth of the interval.
 _SPREAD_S = 5.0
+# A visit that comes this much before a regular one replaces it, since a timer may be early.
+_EARLY_S = 0.05
 # While others wait for its place, a database falls asleep after a time without work that lies between these.
 _YIELD_S, _LONGEST_YIELD_S = 0.5, 3.0
 
@@ -43,7 +45,8 @@ def next_visit_in_s(name: str, epoch_s: float, *, every_s: float, lag: float) ->
     database has one long rest, and the later ones mostly find that the first has done the work.
     """
     phase_s = zlib.crc32(name.encode()) / 2**32 * every_s + lag * min(_SPREAD_S, every_s / 10)
-    return every_s - (epoch_s - phase_s) % every_s
+    in_s = every_s - (epoch_s - phase_s) % every_s
+    return in_s if in_s > _EARLY_S else every_s
 
 
 def tidy_s(ages_s: Iterable[float | None]) -> float:

@@ -1,5 +1,6 @@
 """When sleeping databases are visited."""
 
+import math
 from collections import Counter
 
 import pytest
@@ -15,8 +16,14 @@ def test_the_visit_after_a_visit_comes_one_interval_later(epoch_s):
     assert next_visit_in_s("acme", epoch_s + first_s + 1, every_s=60, lag=0.5) == pytest.approx(59)
 
 
+def test_a_visit_whose_timer_was_early_is_not_repeated_at_once():
+    due_s = next_visit_in_s("acme", 0, every_s=60, lag=0.5)
+
+    assert next_visit_in_s("acme", due_s - 0.001, every_s=60, lag=0.5) == 60
+
+
 def test_the_visits_of_many_databases_are_spread_over_the_interval():
-    tenths = Counter(next_visit_in_s(f"tenant-{n}", 0, every_s=100, lag=0) // 10 for n in range(1_000))
+    tenths = Counter(math.ceil(next_visit_in_s(f"tenant-{n}", 0, every_s=100, lag=0) / 10) for n in range(1_000))
 
     assert len(tenths) == 10
     assert max(tenths.values()) < 150
