@@ -21,6 +21,7 @@ class Visited(NamedTuple):
 
     due_in_s: float | None
     untidy: bool
+    attended: bool
     gauges: Sequence[tuple[str, str, str, float]]
     identity: str
     schema: int | None

@@ -29,7 +29,7 @@ class Beat:
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
     `expires_at`, and `clock` has the database's time. `database` is its name, if there are several. `proxy_fault`
-    returns why the proxy of the endpoints does not work.
+    returns why the proxy of the endpoints does not work. No fingerprint is computed before `fingerprint_after_s`.
     """
 
     def __init__(
@@ -44,6 +44,7 @@ class Beat:
         clock: Clock,
         database: str = "",
         proxy_fault: Callable[[], ProxyFault | None] = lambda: None,
+        fingerprint_after_s: float = 0.0,
     ) -> None:
         self._fleet = fleet
         self._shares = Shares(fleet.name)
@@ -58,6 +59,7 @@ class Beat:
         self._resumed: Mapping[str, float] = {}
         self._reported_s = -math.inf
         self._fingerprints_failed = False
+        self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
     async def step(self) -> float:
         """Sends one beat; returns the seconds until the next one."""
@@ -84,7 +86,8 @@ class Beat:
         for name, why in await self._fleet.report(outcomes):
             event(logging.WARNING, "destination_paused", destination=name, why=why)
         self._reported_s = sent_s
-        await self._fingerprint()
+        if sent_s >= self._fingerprint_from_s:
+            await self._fingerprint()
         return BEAT_S
 
     async def _fingerprint(self) -> None:

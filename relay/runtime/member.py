@@ -17,7 +17,7 @@ from relay.errors import RelayError, SchemaError
 from relay.model.loop import LoopName
 from relay.operator.databases import identity, oid_of
 from relay.operator.registry import Destinations
-from relay.runtime.outbox.outbox import Outbox
+from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.outbox.registry import RegistryKeeper
 from relay.runtime.process import Process
 from relay.runtime.shutdown import cancel, stop_outbox
@@ -156,7 +156,7 @@ class Member:
         """Sets `outbox`, unless the database is served under another name. `stack` closes it."""
         schema = await compare(self.section.current_dsn())
         refuse_unusable(schema, self.name)
-        outbox = Outbox(self._process, self.section, Tally(()))
+        outbox = Outbox(self._process, self.section, outbox_pool(self._process, self.section), Tally(()))
         stack.callback(self._forget, outbox)
         await stack.enter_async_context(outbox.database)
         if await self._is_duplicate(outbox):

@@ -44,11 +44,6 @@ class Places:
             self._pass_on()
 
     @property
-    def has_room(self) -> bool:
-        """Whether a new holder need not wait."""
-        return self._free > 0
-
-    @property
     def wanted(self) -> bool:
         """Whether more wait than have agreed to leave."""
         return self._waiting() > len(self._leaving)

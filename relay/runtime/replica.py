@@ -11,7 +11,7 @@ from relay.model.sleep import Rest
 from relay.runtime.loop import Loop
 from relay.runtime.member import Member
 from relay.runtime.members import Members
-from relay.runtime.outbox.outbox import Outbox
+from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.process import Process
 from relay.runtime.shutdown import cancel, stop_outbox
 from relay.runtime.sleep.sleeper import Sleeper
@@ -24,7 +24,9 @@ def _served(process: Process) -> Members | Sleeper | Outbox:
     section = process.settings.database
     if process.settings.databases.is_present:
         return Members(process)
-    return Sleeper(process, section, twin_of=_no_twin) if section.sleeps else Outbox(process, section, process.tally)
+    if section.sleeps:
+        return Sleeper(process, section, twin_of=_no_twin)
+    return Outbox(process, section, outbox_pool(process, section), process.tally)
 
 
 async def _no_twin(_member: Member) -> None:

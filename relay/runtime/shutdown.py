@@ -27,6 +27,12 @@ _CANCEL_S = 0.5
 
 
 async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
+    """Ends its loops, and writes what they have delivered to outbox.traffic."""
+    await end_loops(process, outbox, tasks)
+    await write_last_sample(outbox.maintenance.sampler)
+
+
+async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
     """Ends its loops and their `tasks`. Open requests may finish within `replica.drain_s`; then they are cut off."""
     began_s = time.monotonic()
     drain_s, grace_s = process.settings.replica.drain_s, process.settings.replica.termination_grace_s
@@ -36,7 +42,6 @@ async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asynci
     deadline_s = min(time.monotonic() + _SETTLE_S, began_s + grace_s - _CLOSING_S)
     await _write_last_outcomes(outbox.pipeline.settler, deadline_s)
     await cancel(tasks)
-    await _write_last_sample(outbox.maintenance.sampler)
 
 
 async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
@@ -47,7 +52,7 @@ async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
         event(logging.ERROR, "outcomes_not_written", advice=advice)
 
 
-async def _write_last_sample(sampler: Sampler) -> None:
+async def write_last_sample(sampler: Sampler) -> None:
     """Writes the last attempts to outbox.traffic."""
 
     async def write() -> None:

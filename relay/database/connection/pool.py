@@ -148,6 +148,11 @@ class Database:
             failed = self._login.refusal or f"could not be reached within {timeout_s:g} s{self._failure()}"
             raise DatabaseUnavailableError(f"the database at {server_name(self._login.dsn())}: {failed}") from error
 
+    async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
+        """Runs one statement in a transaction of its own and one round trip. Returns its rows."""
+        [rows] = await self.transact((name, parameters))
+        return rows
+
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
         """Runs statements in one transaction and one round trip. Returns the rows of each."""
         texts = [(SQL[name], parameters) for name, parameters in statements]

@@ -59,33 +59,32 @@ async def catalog_problems(transaction: Transaction) -> list[Problem]:
     return [*await _found(transaction, "problems"), *await _found(transaction, "hazards")]
 
 
-async def _found(transaction: Transaction, statement: str) -> list[Problem]:
+async def _found(source: Database | Transaction, statement: str) -> list[Problem]:
     return [
         Problem(_SENTENCES[kind].format(table=table, name=name), stops, fault=kind not in {"policies", "read-only"})
-        for kind, table, name, stops in await transaction.fetch(statement, {})
+        for kind, table, name, stops in await source.fetch(statement, {})
     ]
 
 
-async def sequence_problems(transaction: Transaction) -> list[Problem]:
+async def sequence_problems(source: Database | Transaction) -> list[Problem]:
     """Returns the sequences that would give ids again. Needs the privileges of a replica."""
     return [
         Problem(_REUSED_IDS.format(table=table, next=next_, highest=highest), stops=True, fault=True)
-        for table, next_, highest in await transaction.fetch("sequences", {})
+        for table, next_, highest in await source.fetch("sequences", {})
     ]
 
 
-async def add_problems(comparison: Comparison, transaction: Transaction) -> Comparison:
+async def add_problems(comparison: Comparison, source: Database | Transaction) -> Comparison:
     """Returns the comparison, marked as not usable if a problem stops a replica."""
     if not comparison.usable:
         return comparison
-    stopping = [each.sentence for each in await _found(transaction, "problems") if each.stops]
-    stopping = stopping or [each.sentence for each in await sequence_problems(transaction)]
+    stopping = [each.sentence for each in await _found(source, "problems") if each.stops]
+    stopping = stopping or [each.sentence for each in await sequence_problems(source)]
     return replace(comparison, sentence="; ".join(stopping), usable=False) if stopping else comparison
 
 
 async def refuse_problems(comparison: Comparison, database: Database) -> None:
     """Raises SchemaError if a problem stops a replica."""
-    async with database.transaction() as transaction:
-        found = await add_problems(comparison, transaction)
+    found = await add_problems(comparison, database)
     if not found.usable:
         raise SchemaError(found.sentence)

@@ -25,10 +25,10 @@ class Clock:
         """Returns the database's time now, in seconds since the epoch."""
         return time.monotonic() + self._epoch_at_zero_s
 
-    async def compare(self, transaction: Transaction) -> None:
+    async def compare(self, source: Database | Transaction) -> None:
         """Reads the database's clock."""
         sent_s = time.monotonic()
-        [(database_epoch_s,)] = await transaction.fetch("clock", {})
+        [(database_epoch_s,)] = await source.fetch("clock", {})
         received_s = time.monotonic()
         if received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None:
             return

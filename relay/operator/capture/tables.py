@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import CONFLICTS
-from relay.database.connection.once import once
 from relay.database.connection.pool import Database
 from relay.database.connection.raised import as_refusals
+from relay.database.connection.session import open_session
 from relay.database.row import Row
 from relay.errors import RelayError, SchemaError
 from relay.model.capture import Capture
@@ -41,7 +41,8 @@ class Table:
 async def connected(section: DatabaseSection) -> AsyncIterator[tuple[Database, User]]:
     """Opens a connection for a user with any of the three roles. Raises SchemaError if the schema is too old."""
     timeouts = {"connect_timeout_s": section.connect_timeout_s, "statement_timeout_s": section.statement_timeout_s}
-    [found] = await once(section.current_dsn, ("capture_user", {}), name=_NAME, **timeouts)
+    async with open_session(section.current_dsn, name=_NAME, **timeouts) as session:
+        [found] = await session.transact(("capture_user", {}))
     if not found:
         raise SchemaError("the database has no outbox schema, or one without captures; run `relay migrate`")
     [user] = found

@@ -20,6 +20,9 @@ from relay.pipeline.junction import Stages
 from relay.pipeline.supersede import Superseder
 from relay.runtime.outbox.trunk import Trunk
 
+# A fingerprint costs a replica more than the rest of a waking, and only a disagreement of ten minutes is reported.
+_FINGERPRINT_AFTER_WAKING_S = 60.0
+
 
 class Configured:
     """Claims, dispatches and delivers the jobs of `Process.destinations`. `held_rows` is that of `Scout`."""
@@ -77,6 +80,7 @@ class Configured:
             clock=trunk.clock,
             database=trunk.name,
             proxy_fault=trunk.process.senders.proxy_fault,
+            fingerprint_after_s=_FINGERPRINT_AFTER_WAKING_S if trunk.process.settings.database.sleeps else 0.0,
         )
 
     def _look_ahead(self, job: Job, destination: Destination) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.notifications import send_probe
+from relay.database.connection.pool import Database
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
 from relay.database.store.clock import Clock
@@ -63,6 +64,13 @@ _AFTER_WAKING_S: dict[str, float] = {
     **{name: _FIRST_JOB_S + 0.02 * place for place, name in enumerate(_CHORES)},
     LoopName.SAMPLE: 5.0,
 }
+# A database that has one job while others wait for its place is asleep again by then, and has needed one connection.
+_LISTEN_AFTER_WAKING_S = 1.0
+
+
+def outbox_pool(process: Process, section: DatabaseSection) -> Database:
+    """Returns the pool that an outbox needs. It connects when its context is entered."""
+    return open_pool(section, process.connection_name, on_event_lost=process.report_lost_event, frugal=True)
 
 
 class Outbox:
@@ -71,11 +79,9 @@ class Outbox:
     The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `close` in this order.
     """
 
-    def __init__(self, process: Process, section: DatabaseSection, tally: Tally) -> None:
+    def __init__(self, process: Process, section: DatabaseSection, database: Database, tally: Tally) -> None:
         name = process.connection_name
         self._process = process
-        #: The settings with which it was built.
-        self.settings = process.settings
         # A copy, so that the process keeps no watcher of a database that has left.
         self._destinations = ServedDestinations(process.destinations.values())
         #: What this replica has done with its jobs. Every outbox has a new one, which it adds to outbox.traffic.
@@ -84,7 +90,7 @@ class Outbox:
         self._destinations.watch(tally.add)
         #: Set when the connection string may lead to another server than before.
         self.in_doubt = asyncio.Event()
-        self.database = open_pool(section, name, on_event_lost=process.report_lost_event, frugal=True)
+        self.database = database
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
         self.loops = Loops(process.rng)
@@ -169,8 +175,8 @@ class Outbox:
     async def prepare(self, schema: Comparison) -> None:
         """Refuses a database that cannot be served, and reads its clock."""
         await refuse_problems(schema, self.database)
-        async with self.database.transaction() as transaction:
-            await self.clock.compare(transaction)
+        # The pool now has a free connection, so no wait for one counts as a part of the round trip.
+        await self.clock.compare(self.database)
 
     def start(self, *, woken: bool = False) -> list[asyncio.Task[None]]:
         """Starts the loops and the listener. Returns their tasks, which the caller cancels after `drain`.
@@ -182,7 +188,8 @@ class Outbox:
         self._claiming = group.create_task(self._claim(), name="claim")
         tasks.append(self._claiming)
         if self._process.settings.replica.notify:
-            self._listening = group.create_task(self.listener.run(_FIRST_JOB_S if woken else 0.0), name="listen")
+            after_s = _LISTEN_AFTER_WAKING_S if woken else 0.0
+            self._listening = group.create_task(self.listener.run(after_s), name="listen")
             tasks.append(self._listening)
         return tasks
 

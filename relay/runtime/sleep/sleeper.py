@@ -19,11 +19,11 @@ from relay.model.loop import LoopName
 from relay.model.sleep import Rest, Visited
 from relay.rules.visits import Activity, lacks_sync
 from relay.runtime.member import Member, refuse_unusable
-from relay.runtime.outbox.outbox import Outbox
+from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.outbox.registry import RegistryKeeper
 from relay.runtime.places import Server
 from relay.runtime.process import Process
-from relay.runtime.shutdown import cancel, stop_outbox
+from relay.runtime.shutdown import cancel, end_loops, write_last_sample
 from relay.runtime.sleep.stay import SOON_S, stay
 from relay.runtime.sleep.visitor import Visitor
 from relay.runtime.startup import STARTUP_S, open_pool
@@ -103,10 +103,8 @@ class Sleeper(Member):
         while True:
             await self._asked_within(self._visitor.next_s - time.monotonic())
             expects_work = self._asked.is_set() and self._state == "asleep" and self._failing_since_s is None
-            if expects_work and self._server.awake.has_room:
-                await self._wake_at_once(stack)
-            else:
-                await self._visit_and_wake(stack)
+            if expects_work or await self._visit_finds_work():
+                await self._wake_for_work(stack)
             if self.outbox is not None or self._twin is not None:
                 return
             is_first = self._state == "connecting"
@@ -114,63 +112,55 @@ class Sleeper(Member):
             if is_first:
                 self._report_asleep()
 
-    async def _wake_at_once(self, stack: contextlib.AsyncExitStack) -> None:
-        """Looks through the connection that the first claim will use, which saves the job the time of a visit."""
-        async with contextlib.AsyncExitStack() as trial:
-            await trial.enter_async_context(self._server.awake.taken(self.name, self._asked))
-            outbox, schema = await self._connect(trial)
-            self._asked.clear()
-            found = await self._visitor.look(outbox.database)
-            if not await self._must_wake(found):
-                return
-            stack.push_async_exit(trial.pop_all())
-        await self._open(outbox, schema, found)
-
-    async def _visit_and_wake(self, stack: contextlib.AsyncExitStack) -> None:
-        """Waits for a place if a visit finds work, and wakes the database if it still has some by then."""
+    async def _visit_finds_work(self) -> bool:
         places = self._server.visits if self._failing_since_s is None else self._server.retries
         async with places.taken(self.name, self._asked):
-            was_asked = self._asked.is_set()
-            found = await self._visit()
-        if not await self._must_wake(found):
-            return
+            was_asked = self._take_request()
+            found = await self._visitor.visit()
+        if not await self._must_wake(found, was_asked=was_asked):
+            return False
         if self._state == "connecting":
             self._state = "asleep"
         if was_asked:
             self._asked.set()
-        async with contextlib.AsyncExitStack() as place:
-            await place.enter_async_context(self._server.awake.taken(self.name, self._asked))
-            # Another replica may have done the work meanwhile, and a visit costs far less than a waking.
-            if time.monotonic() - self._visitor.seen_s > SOON_S and not self._has_work(found := await self._visit()):
-                return
-            stack.push_async_exit(place.pop_all())
-        await self._open(*await self._connect(stack), found)
+        return True
 
-    async def _visit(self) -> Visited:
+    async def _wake_for_work(self, stack: contextlib.AsyncExitStack) -> None:
+        """Waits for a place, and wakes the database if it has work by then: another replica may have done it.
+
+        It looks through the connection that the first claim will use, so a wake request needs no visit.
+        """
+        async with contextlib.AsyncExitStack() as trial:
+            await trial.enter_async_context(self._server.awake.taken(self.name, self._asked))
+            database = await trial.enter_async_context(outbox_pool(self._process, self.section))
+            schema = judge(list(await database.fetch("migrations", {})), known_migrations())
+            refuse_unusable(schema, self.name)
+            was_asked = self._take_request()
+            found = await self._visitor.look(database)
+            if not await self._must_wake(found, was_asked=was_asked):
+                return
+            outbox = Outbox(self._process, self.section, database, self.tally)
+            stack.callback(self._forget, outbox)
+            stack.push_async_exit(trial.pop_all())
+        await self._open(outbox, schema, found)
+
+    def _take_request(self) -> bool:
+        """Returns whether a wake request has come. The caller's next statement must look for its job."""
         was_asked = self._asked.is_set()
         self._asked.clear()
-        return await self._visitor.visit(expects_work=was_asked)
+        return was_asked
 
-    async def _must_wake(self, found: Visited) -> bool:
-        has_twin = found.identity != self.identity and await self._has_twin(found.identity)
-        return not has_twin and self._has_work(found)
-
-    def _has_work(self, found: Visited) -> bool:
+    async def _must_wake(self, found: Visited, *, was_asked: bool) -> bool:
+        if found.identity != self.identity and await self._has_twin(found.identity):
+            return False
+        # Requests tend to repeat, and each would need a new connection if the database were left to another replica.
+        untidy = found.untidy and (was_asked or not found.attended)
         # Row-level security may hide every job, and only an outbox checks that.
         unchecked = found.guarded and not self._was_awake
-        return found.is_due(SOON_S) or found.untidy or unchecked or self._lacks_sync(found)
-
-    async def _connect(self, stack: contextlib.AsyncExitStack) -> tuple[Outbox, Comparison]:
-        outbox = Outbox(self._process, self.section, self.tally)
-        stack.callback(self._forget, outbox)
-        await stack.enter_async_context(outbox.database)
-        [applied] = await outbox.database.transact(("migrations", {}))
-        schema = judge(list(applied), known_migrations())
-        refuse_unusable(schema, self.name)
-        return outbox, schema
+        return found.is_due(SOON_S) or untidy or unchecked or self._lacks_sync(found)
 
     async def _open(self, outbox: Outbox, schema: Comparison, found: Visited) -> None:
-        process = self._process
+        process, built_with = self._process, self._process.settings
         await outbox.prepare(schema)
         lacks = self._lacks_sync(found)
         keeper = RegistryKeeper(
@@ -183,7 +173,7 @@ class Sleeper(Member):
         if lacks:
             await keeper.step()
         outbox.loops.add(LoopName.REGISTRY, keeper.step)
-        if process.settings is not outbox.settings:
+        if process.settings is not built_with:
             outbox.on_configured()
         self._recover()
         self.outbox, self._state, self._compared, self._was_awake = outbox, "asleep", process.settings, True
@@ -196,10 +186,14 @@ class Sleeper(Member):
             await self._unless_stopped(self._until_tired(outbox))
         finally:
             self._looked_s = max(self._looked_s, outbox.looked_s)
-            await stop_outbox(self._process, outbox, tasks)
+            await end_loops(self._process, outbox, tasks)
         if self._twin is None and not self._stop.is_set():
             await self._unless_stopped(self._last_look(outbox))
+        if self._twin is None and not self._stop.is_set():
             self._report_asleep()
+        else:
+            # The last look takes a sample too, but it was left out or cut off.
+            await write_last_sample(outbox.maintenance.sampler)
 
     def _report_asleep(self) -> None:
         next_visit_s = round(self.rest.next_visit_s, 1)

@@ -1,21 +1,23 @@
 """Asks a database whether it has work, and remembers the answer."""
 
+import contextlib
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import NamedTuple
 
 from relay import __version__
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import SCHEMA_MISSING
-from relay.database.connection.once import once
 from relay.database.connection.pool import Database
+from relay.database.connection.session import Session, open_session
 from relay.database.row import Row
 from relay.database.schema.migrate import compare
 from relay.database.schema.migration import known_migrations
 from relay.database.statements import Parameters
 from relay.model.sleep import Visited
 from relay.rules import visits
+from relay.rules.shares import ALIVE_S
 from relay.runtime.member import refuse_unusable
 from relay.runtime.process import Process
 from relay.telemetry.tally import Gauge
@@ -43,15 +45,18 @@ class Visitor:
         self.gauges: Sequence[Gauge] = ()
         self._known: _Known | None = None
 
-    async def visit(self, *, expects_work: bool) -> Visited:
+    async def visit(self) -> Visited:
         """Asks on a connection of its own. Raises SchemaError if the database lacks a migration."""
         began_s, known = time.monotonic(), self._known
         parameters = self._parameters()
-        if known is not None and began_s < known.until_s and not expects_work:
-            [[visit]] = await self._once(("visit", parameters))
-            if visit.calm == known.calm:
-                return self._plan(known.found, began_s)
-        [[visit], [work]] = await self._once(("visit", parameters), ("visit_work", parameters))
+        async with self._session() as session:
+            if known is None or began_s >= known.until_s:
+                [[visit], [work]] = await session.transact(("visit", parameters), ("visit_work", parameters))
+            else:
+                [[visit]] = await session.transact(("visit", parameters))
+                if visit.calm == known.calm:
+                    return self._plan(known.found, began_s)
+                [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             refuse_unusable(await compare(self._section.current_dsn()), self._section.name)
         return self._remember(visit, work, began_s)
@@ -62,16 +67,17 @@ class Visitor:
         [[visit], [work]] = await database.transact(("visit", parameters), ("visit_work", parameters))
         return self._remember(visit, work, began_s)
 
-    async def _once(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
+    @contextlib.asynccontextmanager
+    async def _session(self) -> AsyncIterator[Session]:
         section = self._section
         try:
-            return await once(
+            async with open_session(
                 section.current_dsn,
-                *statements,
                 name=f"{self._process.connection_name} visit",
                 connect_timeout_s=section.connect_timeout_s,
                 statement_timeout_s=section.statement_timeout_s,
-            )
+            ) as session:
+                yield session
         except SCHEMA_MISSING:
             refuse_unusable(await compare(section.current_dsn()), section.name)
             raise
@@ -87,6 +93,9 @@ class Visitor:
         # Counted from the start of the statement, which cannot see a job that was committed later.
         epoch_s, lag = time.time() - (self.seen_s - began_s), self._process.visit_lag
         in_s = visits.next_visit_in_s(self._section.name, epoch_s, every_s=self._section.visit_s, lag=lag)
+        if found.untidy and found.attended:
+            # By then the other replica has left its last sample, unless it has more work or has died.
+            in_s = min(in_s, (self._section.sleep_after_s or 0.0) + ALIVE_S)
         self.next_s = min(began_s + in_s, math.inf if found.due_in_s is None else self.seen_s + found.due_in_s)
         self.gauges = [Gauge(*each) for each in found.gauges]
         return found

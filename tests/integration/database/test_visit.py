@@ -1,5 +1,7 @@
 """A short visit may reuse the last answer only while the database has no work and has not changed."""
 
+import re
+
 import pytest
 
 from relay.database.statements import SQL
@@ -43,3 +45,12 @@ async def test_a_sample_that_becomes_old_is_a_change(connection):
     await connection.execute(SQL["sample_write"], {"locked_by": "r", "gauges": "[]", "mark": None})
 
     assert await calm(connection, tidy_s=3_600.0) != await calm(connection, tidy_s=0.0)
+
+
+def test_a_short_visit_reads_every_table_whose_rows_are_work_at_once():
+    def tables(text):
+        return set(re.findall(r"FROM outbox\.(\w+)", text))
+
+    at_once = tables(SQL["visit_work"].decode().partition("\ndue AS")[2].partition("THEN now()")[0])
+
+    assert at_once == tables(SQL["visit"].decode().partition("THEN ROW")[0])

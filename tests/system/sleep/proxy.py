@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 
 from psycopg.conninfo import make_conninfo
 
+from relay.database.connection.adapters import numbered
+from relay.database.statements import SQL
 from tests.support.postgres import Postgres
 from tests.support.tcp_proxy import TcpProxy
 
@@ -24,15 +26,19 @@ class Link:
     request: bytes = field(default=b"", repr=False)
     round_trips: int = 0
 
+    def count(self, statement: str) -> int:
+        """How often it has carried the text of a statement, which a prepared one needs only once."""
+        return self.sent.count(numbered(SQL[statement])[0])
+
     @property
     def is_visit(self) -> bool:
-        """Whether it has ended after one round trip, which named the table of visits."""
-        return not self.open and self.round_trips == 1 and b"outbox.visit" in self.sent
+        """Whether it has recorded a visit, and has ended after at most two round trips."""
+        return not self.open and self.round_trips <= 2 and self.count("visit") == 1
 
     @property
     def is_short_visit(self) -> bool:
-        """Whether it only looked for a change. If it found one, the rest of the visit has another connection."""
-        return self.is_visit and b"outbox.expiry" not in self.sent
+        """Whether it only looked for a change."""
+        return self.is_visit and not self.count("visit_work")
 
 
 #: Is awaited before data is forwarded: with the connection, and whether the data is the server's reply.
@@ -61,6 +67,10 @@ class Counting(TcpProxy):
     def open(self, *dbnames: str) -> int:
         """How many connections to these databases, or to any, are open."""
         return sum(link.open for link in self.of(*dbnames))
+
+    def count(self, statement: str) -> int:
+        """`Link.count` of all connections."""
+        return sum(link.count(statement) for link in self.links)
 
     def traffic(self, *dbnames: str) -> tuple[int, int]:
         """The connections that these databases, or all, have got so far, and the bytes."""

@@ -151,8 +151,6 @@ async def test_every_job_arrives_in_order_and_no_visit_passes_it_over(site, seve
             arrived = job.accepted[0].started
             # The killed replica may have held the lease of any job that was due then.
             since = max(due, killed_at + LEASE_S) if due - RETRY_S < killed_at < arrived else due
-            shorts = [link.is_short_visit for link in visits if since < link.began < arrived]
-            # One visit can have a connection of each kind.
-            passed = max(shorts.count(True), shorts.count(False))
+            passed = sum(since < link.began < arrived for link in visits)
             late += [(history.name, story, passed)] if passed > VISITS else []
     assert late == []

@@ -41,7 +41,7 @@ async def test_an_idle_database_gets_only_visits_of_one_round_trip(site, single)
     await eventually(lambda: [link.is_visit for link in site.proxy.links[-2:]] == [True] * 2, "two visits in a row")
     first = len(site.proxy.links)
     await eventually(lambda: len(site.proxy.links) > first + 5, "five more connections have come")
-    assert [link.is_visit for link in site.proxy.links[first : first + 5]] == [True] * 5
+    assert [(link.is_visit, link.round_trips) for link in site.proxy.links[first : first + 5]] == [(True, 1)] * 5
 
 
 async def test_a_database_in_which_nothing_changes_is_not_asked_for_its_work_again(site, single):

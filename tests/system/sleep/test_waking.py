@@ -104,7 +104,7 @@ async def test_a_request_without_a_job_leaves_the_database_asleep(site, dsns):
     before = len(site.proxy.links)
     await site.wake(next(iter(dsns)))
     await eventually(lambda: site.proxy.links[before:] and not site.proxy.open(), "the replica has looked")
-    assert b"outbox.replica" not in site.proxy.links[before].sent
+    assert [(link.count("visit_work"), link.count("join")) for link in site.proxy.links[before:]] == [(1, 0)]
 
 
 async def test_retention_happens_in_a_sleeping_database(site, dsns):

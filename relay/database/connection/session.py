@@ -1,0 +1,51 @@
+"""A connection without a pool, for a caller that has only one or two transactions."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+
+from relay.database.connection.adapters import adapt
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.connection.pool import BEGIN, settings
+from relay.database.row import Row
+from relay.database.statements import SQL, Parameters
+
+
+class Session:
+    """An open connection. It raises what a pool raises, and works behind a pooler as well."""
+
+    def __init__(self, connection: Connection, statement_timeout_s: float) -> None:
+        self._exchange = Exchange(connection)
+        self._timeout_s = statement_timeout_s
+
+    async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
+        """Runs statements in one transaction and one round trip. Returns the rows of each."""
+        texts = [(BEGIN, {}), settings(self._timeout_s, local=True)]
+        texts += [(SQL[name], parameters) for name, parameters in statements]
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                _, _, *rows, _ = await self._exchange.run([*texts, (b"COMMIT", {})])
+        except TimeoutError:
+            raise TimeoutError(f"the database did not answer within {self._timeout_s:g} s") from None
+        return rows
+
+
+@contextlib.asynccontextmanager
+async def open_session(
+    dsn: Dsn, *, name: str, connect_timeout_s: float, statement_timeout_s: float
+) -> AsyncIterator[Session]:
+    """Connects, and disconnects at the end."""
+    connection = await Connection.connect(
+        login=Login(dsn),
+        autocommit=True,
+        application_name=name,
+        connect_timeout=max(2, round(connect_timeout_s)),
+        client_encoding="utf8",
+        prepare_threshold=None,
+    )
+    try:
+        adapt(connection)
+        yield Session(connection, statement_timeout_s)
+    finally:
+        await connection.close()

@@ -1,0 +1,108 @@
+"""What a waking asks of the server, counted in connections and statements."""
+
+import asyncio
+
+import pytest
+
+from tests.system.runtime.several import run
+from tests.system.sleep.site import PATIENCE_S, SINGLE, eventually
+
+# Without prepared statements, the proxy sees the text of each.
+LEGIBLE = {"prepared_statements": False}
+NOT_TIRED_S = 600
+
+
+async def woken(site, name):
+    job = await site.insert(name)
+    await site.wake(name)
+    await job.delivered()
+
+
+async def test_a_waking_opens_no_connection_that_it_does_not_use(site, single):
+    await site.configure(single, replica={"notify": False})
+    await site.start_asleep()
+    assert min(link.round_trips for link in site.proxy.links) > 0
+
+
+@pytest.mark.parametrize("statement", ["retain_jobs", "sample_write"])
+async def test_a_short_stay_does_its_maintenance_once(site, single, statement):
+    await site.configure(single, database=LEGIBLE)
+    await site.start_asleep()
+    assert site.proxy.count(statement) == 1
+
+
+async def test_a_database_that_stays_awake_gets_a_listener(site, single):
+    await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
+    await site.start()
+    await woken(site, SINGLE)
+    await eventually(lambda: any(b"LISTEN outbox\0" in link.sent for link in site.proxy.links), "the replica listens")
+
+
+async def test_a_request_that_waits_for_a_place_opens_no_connection_for_a_visit(site, several):
+    await site.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": NOT_TIRED_S})
+    await site.start()
+    await woken(site, "south")
+    await woken(site, "north")
+    before = len(site.proxy.links)
+    await woken(site, "south")
+    assert {link.is_visit for link in site.proxy.links[before:]} == {False}
+
+
+async def test_a_visit_that_notices_a_change_asks_for_the_work_on_the_same_connection(site, single):
+    await site.configure(single, database={"visit_s": 0.3})
+    await site.start()
+    await eventually(lambda: any(link.is_short_visit for link in site.proxy.links), "a short visit has come")
+    before = len(site.proxy.links)
+    await (await site.insert(SINGLE)).delivered()
+    visit = next(link for link in site.proxy.links[before:] if not link.is_short_visit)
+    assert (visit.is_visit, visit.round_trips) == (True, 2)
+
+
+async def untidy_beside(site, destination):
+    """Leaves a job that no sample has counted, and the row of a live replica that has this destination."""
+    await site.insert(SINGLE, after_s=3_600)
+    other = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
+               VALUES ('other', '1', now(), now() + interval '1 hour', %s)"""
+    await run(site.dsns[SINGLE], other, [destination])
+
+
+@pytest.mark.parametrize(("destination", "wakes"), [("shop", False), ("elsewhere", True)])
+async def test_a_visit_leaves_maintenance_to_an_awake_replica_with_the_same_destinations(
+    site, single, destination, wakes
+):
+    await site.configure(single)
+    await untidy_beside(site, destination)
+    replica = await site.start()
+    await eventually(lambda: any(each["event"] == "database_asleep" for each in replica.events), "the database sleeps")
+    assert any(each["event"] == "database_awake" for each in replica.events) == wakes
+
+
+async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_regular_visit(site, single):
+    await site.configure(single)
+    await untidy_beside(site, "shop")
+    await site.start()
+    await eventually(lambda: any(link.is_visit for link in site.proxy.links), "the first visit has ended")
+    await run(single[SINGLE], "UPDATE outbox.replica SET seen_at = now() WHERE name = 'other'")
+    async with asyncio.timeout(2 * PATIENCE_S):
+        while not site.proxy.count("sample_write"):
+            await asyncio.sleep(0.1)
+
+
+async def test_a_due_job_is_not_left_to_another_replica(site, single):
+    await site.configure(single)
+    await untidy_beside(site, "shop")
+    job = await site.insert(SINGLE)
+    await site.start()
+    await job.delivered()
+
+
+async def test_a_replica_that_has_just_woken_computes_no_fingerprint(site, single):
+    await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
+    await untidy_beside(site, "shop")
+    await site.start()
+    await woken(site, SINGLE)
+    after_second_beat = "SELECT fingerprint FROM outbox.replica WHERE seen_at > joined_at"
+    async with asyncio.timeout(PATIENCE_S):
+        while not (published := await run(single[SINGLE], after_second_beat)):
+            await asyncio.sleep(0.1)
+    assert published == [(None,)]
