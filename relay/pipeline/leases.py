@@ -2,7 +2,7 @@
 
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable
 
 from relay.database.store.jobs import Store
 from relay.model.delivery import Job, Token
@@ -15,10 +15,12 @@ class LeaseKeeper:
     """The leases of this replica, one for each job: a newer claim of a job replaces the older one.
 
     A lease counts from before its statement was sent. So the replica gives it up slightly earlier than the database.
+    `being_settled` returns the claims of the settle that is under way.
     """
 
-    def __init__(self, store: Store, lease_s: float) -> None:
+    def __init__(self, store: Store, lease_s: float, being_settled: Callable[[], Container[Token]] = set) -> None:
         self._store = store
+        self._being_settled = being_settled
         self._lease_s = lease_s
         # By job id: the claim, and when its lease ends.
         self._leases: dict[int, tuple[Token, float]] = {}
@@ -56,6 +58,8 @@ class LeaseKeeper:
     async def _renew(self, tokens: list[Token]) -> None:
         since_s = time.monotonic()
         renewed, lost = await self._store.renew(tokens)
+        # A lease that this replica's own settle has just ended looks lost. If it is, that settle reports it.
+        being_settled = self._being_settled()
         for token in tokens:
             id_, claims, _ = token
             # The job was settled or claimed again while the statement ran.
@@ -63,7 +67,7 @@ class LeaseKeeper:
                 continue
             if id_ in renewed:
                 self._leases[id_] = token, since_s + self._lease_s
-            elif id_ in lost:
+            elif id_ in lost and token not in being_settled:
                 del self._leases[id_]
                 self.lost += 1
                 event(logging.WARNING, "lease_lost", job=id_, claims=claims, noticed_by="renew")

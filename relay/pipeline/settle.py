@@ -13,7 +13,7 @@ from typing import Any
 from relay.database.connection.faults import CONFLICTS
 from relay.database.store.jobs import Store
 from relay.model.claim import Settled
-from relay.model.delivery import Settlement
+from relay.model.delivery import Settlement, Token
 from relay.model.endpoint import is_endpoint
 from relay.telemetry import event
 
@@ -46,7 +46,7 @@ class Settler:
         self._unread: deque[tuple[float, str]] = deque()
         # How many postponed settlements to try at once. It doubles after each success, and is 1 after a locked row.
         self._together = 1
-        self._writing = False
+        self._writing: Sequence[Settlement] = ()
         self._stepped = asyncio.Event()
 
     def put(self, settlement: Settlement) -> bool:
@@ -76,6 +76,10 @@ class Settler:
         """Whether every settlement is written."""
         return not (self._queue or self._lingering or self._postponed or self._unread or self._writing)
 
+    def being_written(self) -> set[Token]:
+        """The claims whose outcome may be committed, although the reply has not come yet."""
+        return {each.job.token for each in self._writing}
+
     def hold_back(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
         """Wraps the step `claim`, so that it first waits while more than two batches of outcomes are queued.
 
@@ -101,7 +105,7 @@ class Settler:
         if time.monotonic() >= self._lingering_until_s:
             self._queue_lingering()
         batch, patient = self._next_batch()
-        self._writing = bool(batch)
+        self._writing = batch
         # Discards have a statement of their own.
         pieces = [each for each in ([s for s in batch if s.discard], [s for s in batch if not s.discard]) if each]
         try:
@@ -123,7 +127,7 @@ class Settler:
             # If the database is unreachable, the unwritten pieces go back into the queue. One of them may have been
             # committed after all. Writing it again is harmless, because its fencing tokens then match no row.
             self._queue.extendleft(settlement for piece in pieces for settlement in reversed(piece))
-            self._writing = False
+            self._writing = ()
             self._stepped.set()
         # This comes last, so that outcomes are written even if it fails.
         if self._unread:

@@ -62,8 +62,8 @@ class Pipeline:
             name=name,
         )
         self.discards = Discards(database, on_discarded=self._on_discarded)
-        self.leases = LeaseKeeper(self.store, replica.lease_s)
         self.settler = Settler(self.store, on_settled=self._on_settled)
+        self.leases = LeaseKeeper(self.store, replica.lease_s, self.settler.being_written)
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
         trunk = Trunk(

@@ -1,0 +1,33 @@
+"""A settle is committed, but its reply reaches the replica after that of a later statement."""
+
+import asyncio
+import signal
+
+from tests.system.runtime.test_crash import DEADLINE_S, SHORT
+from tests.system.sleep.proxy import Counting
+
+
+async def test_a_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(
+    installation, postgres, connection, receiver
+):
+    checked = asyncio.Event()
+    answered = []
+
+    async def hold_the_settle(link, reply):
+        if reply and link.count("settle"):
+            await checked.wait()
+        elif reply and link.count("lost_leases"):
+            answered.append(link)
+        elif link in answered:  # the next statement shows that the replica has read that reply
+            checked.set()
+
+    async with Counting(postgres.port) as proxy:
+        proxy.hook, installation.dsn = hold_the_settle, proxy.dsn(installation.dsn)
+        installation.configure({"shop": {"url": receiver.url()}}, replica=SHORT, defaults={"deadline_s": DEADLINE_S})
+        replica = await installation.start("one")
+        await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
+        await asyncio.wait_for(checked.wait(), 30)
+        replica.signal(signal.SIGTERM)
+        await replica.ended()
+
+    assert replica.logged("lease_lost") == []
