@@ -5,6 +5,7 @@ import contextlib
 import math
 from collections.abc import Mapping
 
+from relay.config.sections import DatabaseSection
 from relay.model.loop import LoopName
 from relay.runtime.list_faults import ListFaults
 from relay.runtime.member import Member
@@ -26,6 +27,7 @@ class Members:
         #: How many databases have left with jobs that were unfinished, or could not be counted.
         self.left_unfinished = 0
         self._stopping = False
+        self._followed: Mapping[str, DatabaseSection] = {}
         self._faults = ListFaults()
         process.loops.add(LoopName.DATABASES, self._step)
 
@@ -51,11 +53,12 @@ class Members:
         if self._stopping:
             return
         wanted = self._process.directory.members
-        for name, member in self.by_name.items():
-            if name not in wanted:
-                member.stop(has_left=True)
-            elif wanted[name] is not member.section and wanted[name].place != member.section.place:
-                member.stop()
+        # Comparing a thousand sections takes so long that deliveries would notice it.
+        if wanted is not self._followed:
+            self._followed = wanted
+            for name, member in self.by_name.items():
+                if name not in wanted or wanted[name].place != member.section.place:
+                    member.stop(has_left=name not in wanted)
         # A name has one member at a time, so one that has moved or returned starts when the old one has ended.
         kind = Sleeper if self._process.settings.database.sleeps else Member
         new = [kind(self._process, wanted[name], twin_of=self._twin_of) for name in wanted if name not in self.by_name]
