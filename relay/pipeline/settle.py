@@ -76,6 +76,11 @@ class Settler:
         """Whether every settlement is written."""
         return not (self._queue or self._lingering or self._postponed or self._unread or self._writing)
 
+    @property
+    def is_locked_out(self) -> bool:
+        """Whether another session's lock keeps an outcome from being written."""
+        return bool(self._postponed or (self._writing and self._tried_postponed))
+
     def being_written(self) -> set[Token]:
         """The claims whose outcome may be committed, although the reply has not come yet."""
         return {each.job.token for each in self._writing}

@@ -5,13 +5,15 @@ import contextlib
 import random
 import time
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 
 from relay.config.sections import RETRIES_AT_ONCE, VISITS_AT_ONCE
 
 # A database with work gives up its place only if the line has stood still for so long, and it has had this much time.
 _STALLED_S = 1.0
 _TURN_S = 5.0
+# A holder that has not left after so long may be locked or silent, so the line no longer counts on its place.
+_LEAVING_S = 5.0
 
 
 class Places:
@@ -20,7 +22,10 @@ class Places:
     With `rng`, the ordinary line is served in rounds: all that wait when a round begins, in a random order.
     """
 
-    def __init__(self, size: int, rng: random.Random | None = None) -> None:
+    def __init__(
+        self, size: int, rng: random.Random | None = None, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._clock = clock
         self._free = size
         self._rng = rng
         self._left_in_round = 0
@@ -28,39 +33,41 @@ class Places:
         self._urgent_next = True
         # Since when each holder has its place, the earliest first. One that has agreed to leave is in `_leaving`.
         self._since_s: dict[str, float] = {}
-        self._leaving: set[str] = set()
+        self._leaving: dict[str, float] = {}
         self._moved_s = 0.0
 
     @contextlib.asynccontextmanager
     async def taken(self, name: str, urgent: asyncio.Event) -> AsyncIterator[None]:
         """Waits for a place. The holder changes to the urgent line as soon as `urgent` is set."""
         await self._wait(urgent)
-        self._since_s[name] = time.monotonic()
+        self._since_s[name] = self._clock()
         try:
             yield
         finally:
             self._since_s.pop(name, None)
-            self._leaving.discard(name)
+            self._leaving.pop(name, None)
             self._pass_on()
 
     @property
     def wanted(self) -> bool:
-        """Whether more wait than have agreed to leave."""
-        return self._waiting() > len(self._leaving)
+        """Whether more wait than are about to leave."""
+        return self._waiting() > sum(self._clock() - since_s < _LEAVING_S for since_s in self._leaving.values())
 
-    def is_over(self, name: str) -> bool:
-        """Whether this holder must leave although it has work."""
-        now_s = time.monotonic()
-        if not self.wanted or now_s - self._moved_s < _STALLED_S:
+    def is_over(self, name: str, *, respite_s: float = 0.0) -> bool:
+        """Whether this holder must leave although it has work. For it, the line may stand still `respite_s` longer.
+
+        The holders are asked one after another, the earliest first, since a troubled one may be unable to leave.
+        """
+        now_s = self._clock()
+        if not self.wanted or now_s - self._since_s[name] < _TURN_S:
             return False
-        first, since_s = next(iter(self._since_s.items()))
-        return first == name and now_s - since_s >= _TURN_S
+        earlier = list(self._since_s).index(name)
+        return now_s - self._moved_s >= (1 + earlier) * _STALLED_S + respite_s
 
     def leave_soon(self, name: str) -> None:
         """Records that a holder is leaving, so that no second one leaves for the same waiter."""
         self._since_s.pop(name, None)
-        self._leaving.add(name)
-        self._moved_s = time.monotonic()
+        self._leaving[name] = self._moved_s = self._clock()
 
     def _waiting(self) -> int:
         return sum(map(len, self._lines.values()))
@@ -70,7 +77,7 @@ class Places:
             self._free -= 1
             return
         if not self._waiting():
-            self._moved_s = time.monotonic()
+            self._moved_s = self._clock()
         turn = asyncio.get_running_loop().create_future()
         line = self._lines[urgent.is_set()]
         line.append(turn)
@@ -97,7 +104,7 @@ class Places:
             self._free += 1
             return
         self._urgent_next = line is self._lines[False]
-        self._moved_s = time.monotonic()
+        self._moved_s = self._clock()
         if line is self._lines[False] and self._rng is not None:
             if not self._left_in_round:
                 self._rng.shuffle(line)

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, UNAVAILABLE
-from relay.database.connection.pool import server_name
+from relay.database.connection.pool import Database, server_name
 from relay.database.schema.migration import Comparison, judge, known_migrations
 from relay.errors import RelayError
 from relay.model.loop import LoopName
@@ -31,6 +31,8 @@ from relay.telemetry import event
 from relay.telemetry.tally import Gauge, Tally
 
 _FIRST_PAUSE_S, _STARTING_PAUSE_S, _LONGEST_PAUSE_S = 0.25, 2.0, 60.0
+# While others wait for its place, a database that has had no visit first must answer within this time.
+_ANSWER_S = 1.0
 
 
 class Sleeper(Member):
@@ -103,8 +105,9 @@ class Sleeper(Member):
         while True:
             await self._asked_within(self._visitor.next_s - time.monotonic())
             expects_work = self._asked.is_set() and self._state == "asleep" and self._failing_since_s is None
-            if expects_work or await self._visit_finds_work():
-                await self._wake_for_work(stack)
+            has_answered = expects_work and await self._wake_for_work(stack, patient=False)
+            if not has_answered and await self._visit_finds_work():
+                await self._wake_for_work(stack, patient=True)
             if self.outbox is not None or self._twin is not None:
                 return
             is_first = self._state == "connecting"
@@ -115,7 +118,8 @@ class Sleeper(Member):
     async def _visit_finds_work(self) -> bool:
         places = self._server.visits if self._failing_since_s is None else self._server.retries
         async with places.taken(self.name, self._asked):
-            was_asked = self._take_request()
+            was_asked = self._asked.is_set()
+            self._asked.clear()
             found = await self._visitor.visit()
         if not await self._must_wake(found, was_asked=was_asked):
             return False
@@ -125,30 +129,38 @@ class Sleeper(Member):
             self._asked.set()
         return True
 
-    async def _wake_for_work(self, stack: contextlib.AsyncExitStack) -> None:
+    async def _wake_for_work(self, stack: contextlib.AsyncExitStack, *, patient: bool) -> bool:
         """Waits for a place, and wakes the database if it has work by then: another replica may have done it.
 
-        It looks through the connection that the first claim will use, so a wake request needs no visit.
+        It looks through the connection that the first claim will use, so a wake request needs no visit. Returns whether
+        the database has answered. Unless it is `patient`, it passes the place on if the answer is slow.
         """
+        places = self._server.awake
         async with contextlib.AsyncExitStack() as trial:
-            await trial.enter_async_context(self._server.awake.taken(self.name, self._asked))
+            await trial.enter_async_context(places.taken(self.name, self._asked))
             database = await trial.enter_async_context(outbox_pool(self._process, self.section))
-            schema = judge(list(await database.fetch("migrations", {})), known_migrations())
-            refuse_unusable(schema, self.name)
-            was_asked = self._take_request()
-            found = await self._visitor.look(database)
+            was_asked = self._asked.is_set()
+            looking = asyncio.ensure_future(self._first_look(database))
+            trial.push_async_callback(cancel, [looking])
+            while not looking.done():
+                await asyncio.wait([looking], timeout=_ANSWER_S)
+                if places.wanted and not (patient or looking.done()):
+                    self._asked.set()
+                    return False
+            schema, found = looking.result()
             if not await self._must_wake(found, was_asked=was_asked):
-                return
+                return True
             outbox = Outbox(self._process, self.section, database, self.tally)
             stack.callback(self._forget, outbox)
             stack.push_async_exit(trial.pop_all())
         await self._open(outbox, schema, found)
+        return True
 
-    def _take_request(self) -> bool:
-        """Returns whether a wake request has come. The caller's next statement must look for its job."""
-        was_asked = self._asked.is_set()
+    async def _first_look(self, database: Database) -> tuple[Comparison, Visited]:
+        schema = judge(list(await database.fetch("migrations", {})), known_migrations())
+        refuse_unusable(schema, self.name)
         self._asked.clear()
-        return was_asked
+        return schema, await self._visitor.look(database)
 
     async def _must_wake(self, found: Visited, *, was_asked: bool) -> bool:
         if found.identity != self.identity and await self._has_twin(found.identity):

@@ -1,6 +1,7 @@
 """Decides when a replica lets go of a database that is awake."""
 
 import asyncio
+import math
 import time
 
 from relay.rules.visits import Activity
@@ -24,8 +25,7 @@ async def stay(
     while True:
         await asyncio.sleep(_CHECK_S)
         now_s = time.monotonic()
-        # An outcome that cannot be written now would be lost with the outbox, and its job be sent twice.
-        if places.is_over(name) and not (outbox.has_fault and outbox.has_jobs):
+        if places.is_over(name, respite_s=_respite_s(outbox)):
             break
         activity.note(now_s if asked.is_set() or outbox.has_jobs else outbox.tally.settled_s)
         asked.clear()
@@ -38,3 +38,11 @@ async def stay(
         elif not (asked.is_set() or outbox.has_jobs) and activity.has_ended(now_s, wanted=places.wanted):
             break
     places.leave_soon(name)
+
+
+def _respite_s(outbox: Outbox) -> float:
+    """An outcome that cannot be written now would be lost with the outbox, and its job be sent twice."""
+    if outbox.has_fault and outbox.has_jobs:
+        return math.inf
+    # A forgotten transaction may hold its lock for hours, which must not keep the other databases waiting.
+    return outbox.pipeline.store.lease_s if outbox.pipeline.settler.is_locked_out else 0.0

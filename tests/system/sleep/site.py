@@ -147,6 +147,12 @@ class Site:
         await run(self.dsns[database], INSERT, topic, entity, tenant, max_attempts, after_s, str(len(self.jobs) - 1))
         return job
 
+    async def deliver(self, database: str) -> None:
+        """Inserts a job, sends a wake request, and waits until the job is delivered."""
+        job = await self.insert(database)
+        await self.wake(database)
+        await job.delivered()
+
     def dbnames(self, *databases: str) -> list[str]:
         """What PostgreSQL calls these databases, or all."""
         return [dbname(self.dsns[name]) for name in databases or self.dsns]

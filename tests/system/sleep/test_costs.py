@@ -12,12 +12,6 @@ LEGIBLE = {"prepared_statements": False}
 NOT_TIRED_S = 600
 
 
-async def woken(site, name):
-    job = await site.insert(name)
-    await site.wake(name)
-    await job.delivered()
-
-
 async def test_a_waking_opens_no_connection_that_it_does_not_use(site, single):
     await site.configure(single, replica={"notify": False})
     await site.start_asleep()
@@ -34,17 +28,17 @@ async def test_a_short_stay_does_its_maintenance_once(site, single, statement):
 async def test_a_database_that_stays_awake_gets_a_listener(site, single):
     await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
     await site.start()
-    await woken(site, SINGLE)
+    await site.deliver(SINGLE)
     await eventually(lambda: any(b"LISTEN outbox\0" in link.sent for link in site.proxy.links), "the replica listens")
 
 
 async def test_a_request_that_waits_for_a_place_opens_no_connection_for_a_visit(site, several):
     await site.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": NOT_TIRED_S})
     await site.start()
-    await woken(site, "south")
-    await woken(site, "north")
+    await site.deliver("south")
+    await site.deliver("north")
     before = len(site.proxy.links)
-    await woken(site, "south")
+    await site.deliver("south")
     assert {link.is_visit for link in site.proxy.links[before:]} == {False}
 
 
@@ -100,7 +94,7 @@ async def test_a_replica_that_has_just_woken_computes_no_fingerprint(site, singl
     await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
     await untidy_beside(site, "shop")
     await site.start()
-    await woken(site, SINGLE)
+    await site.deliver(SINGLE)
     after_second_beat = "SELECT fingerprint FROM outbox.replica WHERE seen_at > joined_at"
     async with asyncio.timeout(PATIENCE_S):
         while not (published := await run(single[SINGLE], after_second_beat)):

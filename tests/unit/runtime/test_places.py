@@ -3,14 +3,18 @@
 import asyncio
 import random
 
+import pytest
+
 from relay.runtime.places import Places
 
 
 class Line:
-    """One place, which the test holds while others line up."""
+    """Places that the test holds while others line up."""
 
-    def __init__(self, rng=None):
-        self.places, self.admitted, self.tasks, self.urgent = Places(1, rng), [], {}, {}
+    def __init__(self, rng=None, size=1):
+        self.now_s = 0.0
+        self.places = Places(size, rng, lambda: self.now_s)
+        self.admitted, self.tasks, self.urgent = [], {}, {}
 
     async def join(self, name, *, urgent=False):
         self.urgent[name] = asyncio.Event()
@@ -23,8 +27,8 @@ class Line:
         async with self.places.taken(name, self.urgent[name]):
             self.admitted.append(name)
 
-    def held(self):
-        return self.places.taken("test", asyncio.Event())
+    def held(self, name="test"):
+        return self.places.taken(name, asyncio.Event())
 
     async def order(self):
         await asyncio.wait(self.tasks.values())
@@ -102,3 +106,27 @@ async def test_only_one_holder_has_to_leave_for_each_that_waits():
         assert not line.places.wanted
 
     assert await line.order() == ["a"]
+
+
+async def test_the_line_does_not_count_on_a_holder_that_is_slow_to_leave():
+    line = Line()
+    async with line.held():
+        await line.join("a")
+        line.places.leave_soon("test")
+        line.now_s = 5
+        assert line.places.wanted
+    await line.order()
+
+
+@pytest.mark.parametrize(
+    ("stalled_s", "respite_s", "over"),
+    [(0.5, 0, []), (1, 0, ["first"]), (2, 0, ["first", "second"]), (60, 60, []), (61, 60, ["first"])],
+)
+async def test_turns_end_one_after_another_while_the_line_stands_still(stalled_s, respite_s, over):
+    line = Line(size=2)
+    async with line.held("first"), line.held("second"):
+        line.now_s = 10
+        await line.join("a")
+        line.now_s += stalled_s
+        assert [name for name in ("first", "second") if line.places.is_over(name, respite_s=respite_s)] == over
+    await line.order()
