@@ -20,6 +20,7 @@ from relay.telemetry import event
 _BATCH = 500
 _MOST_QUEUED = 2 * _BATCH
 _RETRY_S = 0.5
+_HELD_UP_S = 1.0
 # The longest time that a claim waits for queued outcomes to be written.
 _LONGEST_HOLD_S = 1.0
 # The payload budget does not count the outcomes that wait for a slow database, so they keep no larger payload.
@@ -47,6 +48,7 @@ class Settler:
         # How many postponed settlements to try at once. It doubles after each success, and is 1 after a locked row.
         self._together = 1
         self._writing: Sequence[Settlement] = ()
+        self._writing_since_s = 0.0
         self._stepped = asyncio.Event()
 
     def put(self, settlement: Settlement) -> bool:
@@ -77,9 +79,10 @@ class Settler:
         return not (self._queue or self._lingering or self._postponed or self._unread or self._writing)
 
     @property
-    def is_locked_out(self) -> bool:
-        """Whether another session's lock keeps an outcome from being written."""
-        return bool(self._postponed or (self._writing and self._tried_postponed))
+    def is_held_up(self) -> bool:
+        """Whether an outcome has met another session's lock, or its statement has not returned for long."""
+        is_slow = time.monotonic() - self._writing_since_s > _HELD_UP_S
+        return bool(self._postponed or (self._writing and (self._tried_postponed or is_slow)))
 
     def being_written(self) -> set[Token]:
         """The claims whose outcome may be committed, although the reply has not come yet."""
@@ -110,7 +113,7 @@ class Settler:
         if time.monotonic() >= self._lingering_until_s:
             self._queue_lingering()
         batch, patient = self._next_batch()
-        self._writing = batch
+        self._writing, self._writing_since_s = batch, time.monotonic()
         # Discards have a statement of their own.
         pieces = [each for each in ([s for s in batch if s.discard], [s for s in batch if not s.discard]) if each]
         try:

@@ -167,6 +167,11 @@ class Database:
                     # The server skipped the COMMIT as well.
                     await connection.rollback()
                 raise
+            except asyncio.CancelledError:
+                if connection.pgconn.transaction_status == TransactionStatus.INERROR:
+                    # The pool would log a warning, and make the caller wait for a ROLLBACK.
+                    await connection.close()
+                raise
             return found[1 + len(local) : -1]
 
     @contextlib.asynccontextmanager

@@ -45,4 +45,4 @@ def _respite_s(outbox: Outbox) -> float:
     if outbox.has_fault and outbox.has_jobs:
         return math.inf
     # A forgotten transaction may hold its lock for hours, which must not keep the other databases waiting.
-    return outbox.pipeline.store.lease_s if outbox.pipeline.settler.is_locked_out else 0.0
+    return outbox.pipeline.store.lease_s if outbox.pipeline.settler.is_held_up else 0.0

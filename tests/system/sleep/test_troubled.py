@@ -3,6 +3,7 @@
 import asyncio
 
 import psycopg
+import pytest
 
 from tests.system.runtime.several import run
 from tests.system.sleep.site import PATIENCE_S, eventually
@@ -29,21 +30,32 @@ async def test_a_request_for_a_silent_database_yields_its_place_and_is_not_lost(
     assert site.complaints() == []
 
 
-async def test_a_database_with_a_locked_outcome_keeps_its_place_and_the_next_one_yields(site, several):
+async def test_a_request_for_a_locked_database_yields_its_place_without_a_warning(site, several):
+    await site.configure(several("locked", "healthy"), database={"max_awake": 1})
+    await site.start_asleep()
+    async with await psycopg.AsyncConnection.connect(site.dsns["locked"]) as locker:
+        await locker.execute("LOCK outbox.job")
+        await site.wake("locked")
+        await site.deliver("healthy")
+    await site.deliver("locked")
+    assert site.complaints() == []
+
+
+@pytest.mark.parametrize("lock", ["SELECT FROM outbox.job FOR UPDATE", "LOCK outbox.job"], ids=["row", "table"])
+async def test_a_database_with_a_locked_outcome_keeps_its_place_and_the_next_one_yields(site, several, lock):
     await site.configure(several("locked", "busy", "waiting"), database={"max_awake": 2})
-    replica = await site.start_asleep()
+    await site.start_asleep()
     answer = site.receiver.answer
 
     async with await psycopg.AsyncConnection.connect(site.dsns["locked"]) as locker:
 
         async def lock_first(arrival):
             site.receiver.answer = answer
-            await locker.execute("SELECT FROM outbox.job FOR UPDATE")
+            await locker.execute(lock)
             return await answer(arrival)
 
         site.receiver.answer = lock_first
         await site.deliver("locked")
-        await replica.event("settle_postponed")
         await site.deliver("busy")
         waiting = await site.insert("waiting")
         async with asyncio.timeout(PATIENCE_S):
