@@ -18,10 +18,8 @@ from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.inlet import Inlet
 from relay.pipeline.junction import Stages
 from relay.pipeline.supersede import Superseder
+from relay.runtime.outbox import waking
 from relay.runtime.outbox.trunk import Trunk
-
-# A fingerprint costs a replica more than the rest of a waking, and only a disagreement of ten minutes is reported.
-_FINGERPRINT_AFTER_WAKING_S = 60.0
 
 
 class Configured:
@@ -80,7 +78,7 @@ class Configured:
             clock=trunk.clock,
             database=trunk.name,
             proxy_fault=trunk.process.senders.proxy_fault,
-            fingerprint_after_s=_FINGERPRINT_AFTER_WAKING_S if trunk.process.settings.database.sleeps else 0.0,
+            fingerprint_after_s=waking.FINGERPRINT_AFTER_S if trunk.process.settings.database.sleeps else 0.0,
         )
 
     def _look_ahead(self, job: Job, destination: Destination) -> None:

@@ -18,6 +18,7 @@ from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.listen import Listener
 from relay.runtime.loops import Loops
+from relay.runtime.outbox import waking
 from relay.runtime.outbox.maintenance import Maintenance
 from relay.runtime.outbox.pipeline import Pipeline
 from relay.runtime.process import Process
@@ -40,32 +41,8 @@ _WOKEN_BY_RELOAD = (
 )
 # While one of these loops is overdue, jobs wait.
 _DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_SCOUT)
-# A database falls asleep only when each of these loops has had a step, and has nothing more to do.
-_CHORES = (
-    LoopName.RECLAIM,
-    LoopName.HEAL,
-    LoopName.EXPIRE,
-    LoopName.SCAN,
-    LoopName.ROUTE,
-    LoopName.RETAIN,
-    LoopName.REPLAY,
-    LoopName.ENDPOINT_HEAL,
-    LoopName.ENDPOINT_CHORES,
-    LoopName.ENDPOINT_LAPSE,
-    LoopName.ENDPOINT_ERASURE,
-    LoopName.REGISTRY,
-)
-# Such a loop pauses for at least this share of `retention.sweep_s`, or for the longest time here, once it is done.
+# A chore pauses for at least this share of `retention.sweep_s`, or for the longest time here, once it is done.
 _DONE_SHARE, _DONE_S = 0.75, 3.75
-# After a waking, the first job must not wait behind statements that deliver nothing. The chores then start one by one,
-# since a line of them would make the pool open a second connection. A short stay takes only its last sample.
-_FIRST_JOB_S = 0.3
-_AFTER_WAKING_S: dict[str, float] = {
-    **{name: _FIRST_JOB_S + 0.02 * place for place, name in enumerate(_CHORES)},
-    LoopName.SAMPLE: 5.0,
-}
-# A database that has one job while others wait for its place is asleep again by then, and has needed one connection.
-_LISTEN_AFTER_WAKING_S = 1.0
 
 
 def outbox_pool(process: Process, section: DatabaseSection) -> Database:
@@ -152,7 +129,7 @@ class Outbox:
     def is_tidy(self) -> bool:
         """Whether maintenance has done what it can for now."""
         done_s = min(_DONE_S, _DONE_SHARE * self._process.retention().sweep_s)
-        return self.has_fault or all(each.waits_s >= done_s for each in self.loops if each.name in _CHORES)
+        return self.has_fault or all(each.waits_s >= done_s for each in self.loops if each.name in waking.CHORES)
 
     def counts(self) -> Counter[str]:
         """Returns its counters that are not in `tally`."""
@@ -184,11 +161,11 @@ class Outbox:
         In a database that was just `woken`, maintenance and the listener start later.
         """
         group = self._process.group
-        tasks = self.loops.start(group, but=_CLAIMING, after_s=_AFTER_WAKING_S if woken else None)
+        tasks = self.loops.start(group, but=_CLAIMING, after_s=waking.LOOPS_AFTER_S if woken else None)
         self._claiming = group.create_task(self._claim(), name="claim")
         tasks.append(self._claiming)
         if self._process.settings.replica.notify:
-            after_s = _LISTEN_AFTER_WAKING_S if woken else 0.0
+            after_s = waking.LISTEN_AFTER_S if woken else 0.0
             self._listening = group.create_task(self.listener.run(after_s), name="listen")
             tasks.append(self._listening)
         return tasks

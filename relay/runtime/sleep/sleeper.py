@@ -21,7 +21,7 @@ from relay.rules.visits import Activity, lacks_sync
 from relay.runtime.member import Member, refuse_unusable
 from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.outbox.registry import RegistryKeeper
-from relay.runtime.places import Server
+from relay.runtime.places import Places, Server
 from relay.runtime.process import Process
 from relay.runtime.shutdown import cancel, end_loops, write_last_sample
 from relay.runtime.sleep.stay import SOON_S, stay
@@ -33,6 +33,14 @@ from relay.telemetry.tally import Gauge, Tally
 _FIRST_PAUSE_S, _STARTING_PAUSE_S, _LONGEST_PAUSE_S = 0.25, 2.0, 60.0
 # While others wait for its place, a database that has had no visit first must answer within this time.
 _ANSWER_S = 1.0
+
+
+async def _answers_in_time(looking: asyncio.Future[tuple[Comparison, Visited]], places: Places) -> bool:
+    """Waits until `looking` is done, and gives up if it is slow while others wait for a place."""
+    while True:
+        await asyncio.wait([looking], timeout=_ANSWER_S)
+        if looking.done() or places.wanted:
+            return looking.done()
 
 
 class Sleeper(Member):
@@ -142,12 +150,11 @@ class Sleeper(Member):
             was_asked = self._asked.is_set()
             looking = asyncio.ensure_future(self._first_look(database))
             trial.push_async_callback(cancel, [looking])
-            while not looking.done():
-                await asyncio.wait([looking], timeout=_ANSWER_S)
-                if places.wanted and not (patient or looking.done()):
-                    self._asked.set()
-                    return False
-            schema, found = looking.result()
+            if not (patient or await _answers_in_time(looking, places)):
+                self._asked.set()
+                return False
+            # Only `cancel` may end the task, since the driver can swallow a single cancellation.
+            schema, found = await asyncio.shield(looking)
             if not await self._must_wake(found, was_asked=was_asked):
                 return True
             outbox = Outbox(self._process, self.section, database, self.tally)
