@@ -18,7 +18,7 @@ class LeaseKeeper:
     `being_settled` returns the claims of the settle that is under way.
     """
 
-    def __init__(self, store: Store, lease_s: float, being_settled: Callable[[], Container[Token]] = set) -> None:
+    def __init__(self, store: Store, lease_s: float, being_settled: Callable[[], Container[Token]]) -> None:
         self._store = store
         self._being_settled = being_settled
         self._lease_s = lease_s

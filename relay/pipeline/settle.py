@@ -84,7 +84,7 @@ class Settler:
         is_slow = time.monotonic() - self._writing_since_s > _HELD_UP_S
         return bool(self._postponed or (self._writing and (self._tried_postponed or is_slow)))
 
-    def being_written(self) -> set[Token]:
+    def being_settled(self) -> set[Token]:
         """The claims whose outcome may be committed, although the reply has not come yet."""
         return {each.job.token for each in self._writing}
 

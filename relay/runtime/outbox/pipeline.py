@@ -63,7 +63,7 @@ class Pipeline:
         )
         self.discards = Discards(database, on_discarded=self._on_discarded)
         self.settler = Settler(self.store, on_settled=self._on_settled)
-        self.leases = LeaseKeeper(self.store, replica.lease_s, self.settler.being_written)
+        self.leases = LeaseKeeper(self.store, replica.lease_s, self.settler.being_settled)
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
         trunk = Trunk(

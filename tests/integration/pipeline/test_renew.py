@@ -27,7 +27,7 @@ async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, con
     await insert(connection, 2)
     since_s = time.monotonic() - LEASE_S / 2
     jobs = await claim(store, 2)
-    leases = LeaseKeeper(store, LEASE_S)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
     leases.add(jobs, since_s)
     await connection.execute("UPDATE outbox.job SET locked_until = locked_until - interval '30 s'")
     assert await leases.step() == LEASE_S / 3
@@ -43,7 +43,7 @@ async def test_a_lease_taken_by_another_replica_is_logged_once(
 ) -> None:
     await insert(connection, 2)
     jobs = await claim(store, 2)
-    leases = LeaseKeeper(store, LEASE_S)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
     leases.add(jobs, time.monotonic())
     await connection.execute(
         "UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL WHERE id = 1"
@@ -61,7 +61,7 @@ async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: 
     """As after a replica was suspended, another one reclaimed its job, and it claims the job again."""
     await insert(connection, 1)
     [old] = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
     leases.add([old], time.monotonic() - 2 * LEASE_S)
     await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
     [new] = await claim(store, 1)
@@ -75,7 +75,7 @@ async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: 
 async def test_a_newer_claim_replaces_one_lost_in_a_crash(store: Store, connection: Connection) -> None:
     await insert(connection, 1)
     [lost] = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
     leases.add([lost], time.monotonic())
     await Jobs(connection).forget(lost.id)
     [newer] = await claim(store, 1)
@@ -91,7 +91,7 @@ async def test_a_locked_row_is_no_lost_lease(
 ) -> None:
     await insert(connection, 1)
     jobs = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
     leases.add(jobs, time.monotonic() - 1)
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job FOR UPDATE")
@@ -107,7 +107,7 @@ async def test_a_job_settled_during_its_renewal_is_not_reported_lost(
 ) -> None:
     await insert(connection, 1)
     jobs = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
     leases.add(jobs, time.monotonic())
     renewal = asyncio.create_task(leases.step())
     await asyncio.sleep(0)
