@@ -15,6 +15,7 @@ from relay.model.delivery import Settlement
 from relay.pipeline.settle import Settler
 from relay.runtime.loop import Loop
 from tests.conftest import Connection
+from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import settled_ids
 from tests.integration.pipeline.stage import claim, insert, job, statuses
 from tests.support.postgres import Postgres
@@ -263,3 +264,21 @@ async def test_outcomes_are_written_without_an_event_that_fails(harness: Harness
     finally:
         await connection.execute("ALTER TABLE outbox.job DROP CONSTRAINT no_events")
     assert await statuses(connection) == ["dead", "dead"]
+
+
+async def test_an_outcome_whose_statement_does_not_return_is_held_up(harness, connection):
+    await insert(connection, 1)
+    [only] = await claim(harness.store, 1)
+    harness.settler.put(Settlement(only, "done"))
+    gate = Gate(connection)
+    await gate.close("done")
+    assert not harness.settler.is_held_up
+    writing = asyncio.ensure_future(harness.settler.step())
+    try:
+        async with asyncio.timeout(20):
+            while not harness.settler.is_held_up:
+                await asyncio.wait([writing], timeout=0.05)
+    finally:
+        await gate.remove()
+        await writing
+    assert (harness.written, harness.settler.is_held_up) == ({1: True}, False)
