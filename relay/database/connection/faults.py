@@ -103,6 +103,11 @@ def explained(error: Exception) -> RelayError:  # noqa: PLR0911 - one for each k
             )
         case errors.QueryCanceled():
             return DatabaseUnavailableError(f"the database took too long: {text}; see database.statement_timeout_s")
+        case errors.LockNotAvailable():
+            return DatabaseUnavailableError(
+                f"the database cannot be used: another session holds a lock ({error.diag.message_primary or text}); "
+                "end its transaction, which pg_locks and pg_stat_activity show"
+            )
         case errors.SequenceGeneratorLimitExceeded():
             return RelayError(error.diag.message_primary or text)
         case psycopg.DataError():

@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import UNAVAILABLE, explained
+from relay.database.connection.pool import Database
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.cli.conftest import SECRETS, Connection, Relay, configure
 
@@ -229,3 +230,13 @@ def test_every_unavailable_database_error_is_explained(kind: type[Exception]) ->
     error = explained(kind("not\nnow"))
     assert isinstance(error, DatabaseUnavailableError)
     assert str(error) == "the database cannot be used: not now"
+
+
+async def test_a_lock_timeout_is_explained_without_the_text_of_the_statement(database, connection):
+    async with Database(database, name="locked") as pool, connection.transaction():
+        await connection.execute("LOCK outbox.job")
+        with pytest.raises(psycopg.errors.LockNotAvailable) as raised:
+            await pool.fetch("unrouted", {"cap": 1})
+    sentence = str(explained(raised.value))
+    assert "another session holds a lock" in sentence
+    assert "FROM" not in sentence
