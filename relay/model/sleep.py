@@ -1,6 +1,5 @@
 """What a replica knows of a database that it lets sleep."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -22,7 +21,6 @@ class Visited(NamedTuple):
     due_in_s: float | None
     untidy: bool
     attended: bool
-    gauges: Sequence[tuple[str, str, str, float]]
     identity: str
     schema: int | None
     #: Whether row-level security may hide jobs from the replica.

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from psycopg import AsyncConnection
+import psycopg
 from psycopg.abc import Buffer, DumperKey
-from psycopg.adapt import Dumper, Loader, PyFormat
+from psycopg.adapt import AdaptersMap, Dumper, Loader, PyFormat
 from psycopg.pq import Format
 from psycopg.types.array import ListBinaryDumper
 from psycopg.types.numeric import Int8BinaryDumper, Int8Dumper
@@ -17,13 +17,16 @@ from psycopg.types.numeric import Int8BinaryDumper, Int8Dumper
 from relay.text.times import EARLIEST, LATEST
 
 
-def adapt(connection: AsyncConnection[Any]) -> None:
-    """Registers the adapters below for a connection."""
+@functools.cache
+def adapters() -> AdaptersMap:
+    """Returns the `context` of all connections. One that registered these itself would copy 13 KiB of tables."""
+    shared = AdaptersMap(psycopg.adapters)
     # One type for every int. Otherwise each mix of small and large numbers would need its own prepared statement.
-    connection.adapters.register_dumper(int, Int8BinaryDumper)
-    connection.adapters.register_dumper(int, Int8Dumper)
-    connection.adapters.register_dumper(list, _ListDumper)
-    connection.adapters.register_loader("timestamptz", _InstantLoader)
+    shared.register_dumper(int, Int8BinaryDumper)
+    shared.register_dumper(int, Int8Dumper)
+    shared.register_dumper(list, _ListDumper)
+    shared.register_loader("timestamptz", _InstantLoader)
+    return shared
 
 
 @functools.cache

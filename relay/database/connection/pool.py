@@ -12,7 +12,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import Conninfo, TransactionStatus
 from psycopg_pool import PoolTimeout
 
-from relay.database.connection.adapters import adapt
+from relay.database.connection.adapters import adapters
 from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import ERRORS, STANDBY, raise_if_cancelled
 from relay.database.connection.lender import Lender
@@ -113,6 +113,7 @@ class Database:
             options={
                 "on_event_lost": on_event_lost,
                 "autocommit": True,
+                "context": adapters(),
                 "application_name": name,
                 "connect_timeout": max(2, round(connect_timeout_s)),
                 "client_encoding": "utf8",
@@ -261,5 +262,4 @@ class Transaction:
 
 async def _configure(connection: Connection, *, prepare: bool) -> None:
     """Prepares a new connection without a query: the pool has no timeout for it."""
-    adapt(connection)
     connection.exchange = Exchange(connection, prepare=prepare)

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from relay.database.connection.adapters import adapt
+from relay.database.connection.adapters import adapters
 from relay.database.connection.exchange import Exchange
 from relay.database.connection.login import Connection, Dsn, Login
 from relay.database.connection.pool import BEGIN, settings
@@ -39,13 +39,13 @@ async def open_session(
     connection = await Connection.connect(
         login=Login(dsn),
         autocommit=True,
+        context=adapters(),
         application_name=name,
         connect_timeout=max(2, round(connect_timeout_s)),
         client_encoding="utf8",
         prepare_threshold=None,
     )
     try:
-        adapt(connection)
         yield Session(connection, statement_timeout_s)
     finally:
         await connection.close()

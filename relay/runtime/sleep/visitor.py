@@ -83,6 +83,7 @@ class Visitor:
             raise
 
     def _remember(self, visit: Row, work: Row, began_s: float) -> Visited:
+        self.gauges = [Gauge(*each) for each in work.gauges]
         found = work.into(Visited)
         lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
         self._known = _Known(visit.calm, found, began_s + self._tidy_s()) if lasts else None
@@ -97,7 +98,6 @@ class Visitor:
             # By then the other replica has left its last sample, unless it has more work or has died.
             in_s = min(in_s, (self._section.sleep_after_s or 0.0) + ALIVE_S)
         self.next_s = min(began_s + in_s, math.inf if found.due_in_s is None else self.seen_s + found.due_in_s)
-        self.gauges = [Gauge(*each) for each in found.gauges]
         return found
 
     def _parameters(self) -> Parameters:
