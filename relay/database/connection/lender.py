@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import math
 import socket
+import statistics
 import time
 from collections import deque
 from collections.abc import Mapping
@@ -27,6 +28,9 @@ _OVERLAPS_IF_BUSY = 100
 _PATIENCE_S = 0.1
 _FURTHER_PATIENCE_S = 0.4
 _COLD_PATIENCE_S = 2.0
+# After a warm-up, a borrower waits for this many times the median of the latest loans. A sample takes about 15.
+_PATIENCE_IN_LOANS = 20
+_LATEST_LOANS = 9
 # How long borrowers may go on after the pool is closed.
 _GRACE_S = 1.0
 
@@ -37,6 +41,8 @@ class Lender:
     Those that were not needed for `idle_s` go back to the pool, which closes them. A `frugal` lender that is not busy
     needs one connection: borrowers wait in line for it, unless it stays away for long. During the first `warm_up_s`
     they wait longer, since each statement is slow at its first use, and a second connection would plan it again.
+    A lender with a warm-up also waits longer while most loans are slow: the replica or the server then lacks CPU time,
+    and a second connection for each of many databases would take more of it.
     """
 
     def __init__(
@@ -45,9 +51,12 @@ class Lender:
         self._pool = pool
         self._idle_s = idle_s
         self._frugal = frugal
+        self._warms_up = warm_up_s > 0
         self._warm_s = time.monotonic() + warm_up_s
         self._kept: list[Connection] = []
-        self._lent: set[Connection] = set()
+        # Since when each connection is lent, and how long the latest loans lasted.
+        self._lent: dict[Connection, float] = {}
+        self._loans_s = deque([0.0], maxlen=_LATEST_LOANS)
         self._last: Connection | None = None
         # Borrowers that have a connection or are getting one, and those of them that wait at the pool.
         self._borrowers = self._waiting = 0
@@ -78,13 +87,13 @@ class Lender:
         except BaseException:
             self._borrowers -= 1
             raise
-        self._lent.add(connection)
+        self._lent[connection] = time.monotonic()
         return connection
 
     async def give_back(self, connection: Connection) -> None:
         """Takes a borrowed connection back. The pool replaces it if it is closed, and rolls back what was left open."""
         self._borrowers -= 1
-        self._lent.remove(connection)
+        self._loans_s.append(time.monotonic() - self._lent.pop(connection))
         if self._pool.closed and not self._lent:
             self._all_back.set()
         if self._waiting or self._pool.closed or connection.pgconn.transaction_status != TransactionStatus.IDLE:
@@ -120,12 +129,18 @@ class Lender:
         self._overlaps_s.append(time.monotonic())
         return self._overlaps_s[-1] - self._overlaps_s[0] < self._idle_s
 
+    def _patience_s(self) -> float:
+        if not self._warms_up:
+            return _PATIENCE_S
+        cold_s, slow_s = self._warm_s - time.monotonic(), _PATIENCE_IN_LOANS * statistics.median(self._loans_s)
+        return min(_COLD_PATIENCE_S, max(_PATIENCE_S, cold_s, slow_s))
+
     async def _wait_in_line(self) -> None:
         """Returns when a connection has come back for this borrower, or when its patience has ended."""
         turn = asyncio.Event()
         self._line.append(turn)
         try:
-            await _wait(turn, max(_PATIENCE_S, min(_COLD_PATIENCE_S, self._warm_s - time.monotonic())))
+            await _wait(turn, self._patience_s())
             if self._borrowers > 1:
                 await _wait(turn, _FURTHER_PATIENCE_S)
         finally:

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from relay.database.connection.pool import Database
 from tests.integration.database.jobs import Jobs
 from tests.integration.database.test_lender import SESSIONS, SIZE, all_sessions, one_session
@@ -79,3 +81,23 @@ async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_
             while await jobs.value(SESSIONS):
                 pass
         assert pool.pool()["pool_size"] == 0
+
+
+@pytest.mark.parametrize(("warm_up_s", "sessions"), [(0.001, 1), (0.0, 2)], ids=["sleeps", "never sleeps"])
+async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_slow(database, warm_up_s, sessions):
+    async with Database(database, name="lent", pool_size=SIZE, frugal=True, warm_up_s=warm_up_s) as pool:
+        for _ in range(5):
+            async with pool.transaction():
+                await asyncio.sleep(0.1)  # as on a machine without free CPU time
+        async with pool.transaction():
+            waiting = asyncio.ensure_future(one_session(pool))
+            await asyncio.wait([waiting], timeout=0.5)
+        await waiting
+        assert pool.pool()["pool_size"] == sessions
+
+
+async def test_a_pool_of_a_sleeping_database_grows_beside_a_transaction_that_does_not_end(database):
+    pool = Database(database, name="lent", pool_size=SIZE, frugal=True, warm_up_s=0.001)
+    async with pool, pool.transaction() as long:
+        [(own, _)] = await long.fetch("session", {})
+        assert own != await one_session(pool)
