@@ -19,4 +19,7 @@ async def installation(sandbox: Sandbox, tmp_path: Path, database: str, pooled: 
     if POOLER == "listen":
         installation.environment["RELAY_DATABASE_LISTEN_DSN"] = database
     yield installation
+    # pytest shows this for a failed test, whose timeout alone would not say what the replicas did.
+    for replica in installation.replicas:
+        print(*replica.events[-30:], sep="\n")
     await installation.close()

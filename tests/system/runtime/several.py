@@ -19,7 +19,7 @@ async def run(dsn: str, statement: str, *parameters: object) -> list[tuple]:
     """Runs a statement on a connection of its own, and returns its rows."""
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
         cursor = await connection.execute(statement, parameters or None)
-        return await cursor.fetchall() if cursor.description else []
+        return [] if cursor.description is None else await cursor.fetchall()
 
 
 async def insert(dsn: str, jobs: int = 1, *, entities: int = 0, topic: str = "order.paid") -> None:
