@@ -1,7 +1,8 @@
 """When a database that may sleep is visited, what wakes it without a due job, and how long it stays awake."""
 
+import hashlib
 import math
-import zlib
+import re
 from collections.abc import Iterable, Sequence
 
 from relay.model.destination import Destination
@@ -12,6 +13,8 @@ _LONGEST_TIDY_S = 3_600.0
 _SPREAD_S = 5.0
 # A visit that comes this much before a regular one replaces it, since a timer may be early.
 _EARLY_S = 0.05
+# 2**32 divided by the golden ratio.
+_GOLDEN = 0x9E3779B9
 # While others wait for its place, a database falls asleep after a time without work that lies between these.
 _YIELD_S, _LONGEST_YIELD_S = 0.5, 3.0
 
@@ -44,9 +47,16 @@ def next_visit_in_s(name: str, epoch_s: float, *, every_s: float, lag: float) ->
     The name spreads the databases over the interval. All replicas come at about the same time, so that a serverless
     database has one long rest, and the later ones mostly find that the first has done the work.
     """
-    phase_s = zlib.crc32(name.encode()) / 2**32 * every_s + lag * min(_SPREAD_S, every_s / 10)
+    phase_s = _phase(name) * every_s + lag * min(_SPREAD_S, every_s / 10)
     in_s = every_s - (epoch_s - phase_s) % every_s
     return in_s if in_s > _EARLY_S else every_s
+
+
+def _phase(name: str) -> float:
+    """Maps a name to a number from 0 to 1. Fibonacci hashing of its digits puts numbered names at even distances."""
+    stem, digits = re.sub(r"[0-9]+", "#", name), re.sub(r"[^0-9]", "", name)
+    start = int.from_bytes(hashlib.sha256(stem.encode()).digest())
+    return (start + int(digits or 0) * _GOLDEN) % 2**32 / 2**32
 
 
 def tidy_s(ages_s: Iterable[float | None]) -> float:

@@ -2,6 +2,7 @@
 
 import math
 from collections import Counter
+from itertools import product
 
 import pytest
 
@@ -22,11 +23,25 @@ def test_a_visit_whose_timer_was_early_is_not_repeated_at_once():
     assert next_visit_in_s("acme", due_s - 0.001, every_s=60, lag=0.5) == 60
 
 
-def test_the_visits_of_many_databases_are_spread_over_the_interval():
-    tenths = Counter(math.ceil(next_visit_in_s(f"tenant-{n}", 0, every_s=100, lag=0) / 10) for n in range(1_000))
+def visits_by_tenth(names):
+    tenths = Counter(math.ceil(next_visit_in_s(name, 0, every_s=100, lag=0) / 10) for name in names)
+    return [tenths[tenth] for tenth in range(1, 11)]
 
-    assert len(tenths) == 10
-    assert max(tenths.values()) < 150
+
+@pytest.mark.parametrize("pattern", ["{}", "db{}", "tenant-{}", "customer_{:05}", "eu1-{}-live", "shop{}-v2"])
+def test_the_visits_of_numbered_databases_are_spread_evenly(pattern):
+    assert visits_by_tenth(map(pattern.format, range(1_000))) == pytest.approx([100] * 10, abs=5)
+
+
+@pytest.mark.parametrize("characters", ["abcdefghij", "01234abcde"])
+def test_the_visits_of_other_databases_are_spread_over_the_interval(characters):
+    assert visits_by_tenth(map("".join, product(characters, repeat=3))) == pytest.approx([100] * 10, abs=35)
+
+
+def test_names_with_the_same_numbers_in_another_order_have_other_times():
+    names = [f"region{region}-shard{shard}" for region, shard in product(range(10), repeat=2)]
+
+    assert len({next_visit_in_s(name, 0, every_s=3_600, lag=0) for name in names}) == len(names)
 
 
 def test_replicas_visit_a_database_within_seconds_of_each_other():
