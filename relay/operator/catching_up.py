@@ -1,13 +1,21 @@
 """Brings the registry of one of several databases up to a replica's configuration, where `relay sync` has missed it."""
 
+import asyncio
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
+from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy
 from relay.operator.registry import Destinations
+
+# The first claim waits as long as the first sync, so a forgotten transaction must not prolong that without end.
+_OPEN_TRANSACTIONS_S = 5.0
+_POLL_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,10 +58,33 @@ async def catch_up(
         destinations = ()
     if is_new:
         await database.transact(("route_later", {}))
-    await registry.sync(destinations, generation=generation, retire=(), endpoints=endpoints)
+    try:
+        # A registry with only some of the destinations would count as synced, and never get the others.
+        await registry.sync(destinations, generation=generation, retire=(), endpoints=endpoints, skip_locked=False)
+    except CONFLICTS as error:
+        raise RelayError(
+            "another session holds a lock on the registry; end its transaction, which pg_locks shows"
+        ) from error
     if is_new:
-        await database.transact(("route_later", {}))
+        await _route_late_commits(database)
     [[(now,)]] = await database.transact(("now", {}))
     routed = {name: set(each.topics) for name, each in known.items() if not each.retired}
     gaps = [each.name for each in destinations if set(each.topics) - routed.get(each.name, set())]
     return CaughtUp(None, [], now) if is_new else CaughtUp(newest, gaps, now)
+
+
+async def _route_late_commits(database: Database) -> None:
+    """Has the jobs routed whose INSERT saw no registry, and which are committed during the sync or soon after it."""
+    give_up_s = time.monotonic() + _OPEN_TRANSACTIONS_S
+    awaited = await _open_transactions(database)
+    await database.transact(("route_later", {}))
+    while awaited and time.monotonic() < give_up_s:
+        if ended := awaited - await _open_transactions(database):
+            awaited -= ended
+            await database.transact(("route_later", {}))
+        else:
+            await asyncio.sleep(_POLL_S)
+
+
+async def _open_transactions(database: Database) -> set[str]:
+    return {row.id for row in await database.fetch("transactions", {})}

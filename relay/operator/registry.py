@@ -91,12 +91,14 @@ class Destinations:
         generation: int,
         retire: Sequence[str],
         endpoints: EndpointPolicy | None = None,
+        skip_locked: bool = True,
     ) -> Synced:
         """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
 
         Other destinations stay as they are. Raises RelayError and changes nothing if the registry has a higher
         generation, if a destination to retire is still configured or was never registered, or if a live replica would
-        ignore the rules or the `requests` of a destination, or the `endpoints`.
+        ignore the rules or the `requests` of a destination, or the `endpoints`. Without `skip_locked`, a locked
+        destination raises one of CONFLICTS, and nothing is changed either.
         """
         configured = {d.name: d for d in destinations}
         deploy = {"generation": generation, "actor": self._actor}
@@ -125,7 +127,8 @@ class Destinations:
         # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
         inherited = await self._inherited(_new_names(destinations, before))
         locked: list[str] = []
-        changed = sorted(await bisect(sorted({*configured, *retire}), write, locked))
+        names = sorted({*configured, *retire})
+        changed = sorted(await bisect(names, write, locked) if skip_locked else await write(names, patient=True))
         others = {each.name for each in await self.registered() if not each.retired} - {*configured, *retire}
         return Synced(
             registered=[name for name in changed if name in configured],

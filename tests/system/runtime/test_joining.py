@@ -5,6 +5,7 @@ import signal
 import socket
 
 import httpx
+import psycopg
 import pytest
 from aiohttp import web
 
@@ -14,6 +15,12 @@ from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import PATIENCE_S
 from tests.system.runtime.several import Control, dbname, insert, named, origins, run
+
+JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
+WAITS_FOR_TRANSACTIONS = """
+SELECT pid FROM pg_stat_activity
+ WHERE datname = current_database() AND pid <> pg_backend_pid() AND query LIKE '%pg_prepared_xacts%'
+"""
 
 
 @pytest.fixture
@@ -47,6 +54,43 @@ async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_o
     arrivals = await receiver.wait_for(8)
     for path in ("/hook", "/search"):
         assert [each.key for each in arrivals if each.path == path] == ["key-1", "key-2", "key-3", "key-4"]
+
+
+async def test_a_job_whose_transaction_is_open_during_the_first_sync_arrives(installation, receiver: Receiver, several):
+    dsn = several("acme")["acme"]
+    installation.configure(shop(receiver), databases=named({"acme": dsn}))
+    async with await psycopg.AsyncConnection.connect(dsn) as producer:
+        await producer.execute(JOB)
+        replica = await installation.start()
+        while not (replica.logged("database_synced") or await run(dsn, WAITS_FOR_TRANSACTIONS)):
+            pass
+    assert origins(await receiver.wait_for(1)) == ["acme"]
+
+
+async def test_a_forgotten_transaction_does_not_keep_a_new_database_unserved(installation, receiver: Receiver, several):
+    dsn = several("acme")["acme"]
+    installation.configure(shop(receiver), databases=named({"acme": dsn}))
+    await insert(dsn)
+    async with await psycopg.AsyncConnection.connect(dsn) as forgotten:
+        await forgotten.execute(JOB)
+        await installation.start()
+        assert [each.key for each in await receiver.wait_for(1)] == ["key-1"]
+
+
+@pytest.mark.parametrize("lock", ["LOCK outbox.destination IN SHARE MODE", "SELECT FROM outbox.destination FOR UPDATE"])
+async def test_a_locked_registry_is_synced_once_the_lock_is_gone(installation, receiver: Receiver, several, lock):
+    dsn = several("acme")["acme"]
+    both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
+    installation.configure(both, databases=named({"acme": dsn}))
+    await run(dsn, "INSERT INTO outbox.destination (name) VALUES ('shop')")
+    await insert(dsn)
+    async with await psycopg.AsyncConnection.connect(dsn) as holder:
+        await holder.execute(lock)
+        replica = await installation.start()
+        await replica.event("database_served", database="acme")
+        assert replica.logged("database_synced") == []
+        assert "holds a lock" in (await replica.event("database_not_synced"))["why"]
+    assert {each.path for each in await receiver.wait_for(2)} == {"/hook", "/search"}
 
 
 async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation, receiver: Receiver, control, several):
