@@ -84,7 +84,7 @@ def query(dsn: str, statement: str, *parameters: object) -> list[tuple[Any, ...]
     """Runs a statement, and returns its rows if it has any."""
     with psycopg.connect(dsn, autocommit=True) as connection:
         cursor = connection.execute(statement.encode(), parameters or None)
-        return cursor.fetchall() if cursor.description else []
+        return cursor.fetchall() if cursor.description is not None else []
 
 
 def add_job(dsn: str, *, dead: bool = False, key: str | None = None) -> int:

@@ -108,7 +108,7 @@ class CloudDatabase:
     def run(self, statement: str, database: str = "app") -> list[tuple]:
         with psycopg.connect(self.postgres.dsn(database), autocommit=True) as connection:
             cursor = connection.execute(statement)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.description is not None else []
 
     def end_sessions(self) -> None:
         self.run("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename <> 'postgres'")

@@ -59,7 +59,7 @@ class Cluster:
         """Runs statements on a node. Returns the rows of the first."""
         async with await self.connect(group, user) as connection:
             cursor = await connection.execute(text.encode(), values)
-            return await cursor.fetchall() if cursor.description else []
+            return await cursor.fetchall() if cursor.description is not None else []
 
     async def form(self, workers: int = 2) -> None:
         """Makes a cluster of the servers. Its user `owner` is no superuser, and migrates."""

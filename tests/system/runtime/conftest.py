@@ -21,5 +21,5 @@ async def installation(sandbox: Sandbox, tmp_path: Path, database: str, pooled: 
     yield installation
     # pytest shows this for a failed test, whose timeout alone would not say what the replicas did.
     for replica in installation.replicas:
-        print(*replica.events[-30:], sep="\n")
+        print(*replica.events[-30:], sep="\n")  # noqa: T201
     await installation.close()
