@@ -1,9 +1,7 @@
 """One PostgreSQL for each test process, with one migrated database that is emptied before every test."""
 
 import contextlib
-import errno
 import gc
-import ipaddress
 import os
 import signal
 import socket
@@ -61,22 +59,6 @@ def pytest_configure(config: pytest.Config) -> None:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         with contextlib.suppress(OSError):  # a stand is running
             reserved.bind(("127.0.0.1", POSTGRES_PORT))
-
-
-@pytest.fixture
-def loopback_only(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Stops connections of this process to other hosts, so that even a broken egress policy would send no packet."""
-    connect = socket.socket.connect
-
-    def fenced(sock: socket.socket, address: tuple | str) -> None:
-        if sock.family in {socket.AF_INET, socket.AF_INET6}:
-            ip = ipaddress.ip_address(address[0])
-            ip = getattr(ip, "ipv4_mapped", None) or ip
-            if not (ip.is_loopback or ip.is_unspecified):
-                raise OSError(errno.ENETUNREACH, "stopped by the test")
-        connect(sock, address)
-
-    monkeypatch.setattr(socket.socket, "connect", fenced)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

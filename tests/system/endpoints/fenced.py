@@ -10,6 +10,7 @@ from psycopg import AsyncConnection
 
 from tests.conftest import Connection
 from tests.support.endpoints import KEY, SECTION
+from tests.support.guard import network_guard
 from tests.support.replica import Installation
 from tests.support.table import rows, until, value
 from tests.system.receivers.hosts import closed
@@ -35,7 +36,7 @@ SELECT j.tenant, CASE WHEN e.fault IS NOT NULL THEN 'refused when saved' ELSE co
 
 @dataclass(frozen=True)
 class Fenced:
-    """The replica's database, and the folder of fence/sitecustomize.py."""
+    """The replica's database, and the folder of its network guard."""
 
     connection: Connection
     folder: Path
@@ -43,12 +44,14 @@ class Fenced:
     def answer(self, names: Mapping[str, Sequence[str]]) -> None:
         """Gives these names their addresses from now on."""
         unfinished = self.folder / "names.new"
-        unfinished.write_text(json.dumps({"localhost": ["127.0.0.1"], **names}))
+        unfinished.write_text(
+            json.dumps({name: [each] for name, each in {"localhost": ["127.0.0.1"], **names}.items()})
+        )
         unfinished.replace(self.folder / "names.json")
 
     def stopped(self) -> list[str]:
         """The addresses to which the replica has tried to connect in vain."""
-        return (self.folder / "stopped").read_text().split()
+        return (self.folder / "refused").read_text().split()
 
     async def add(self, tenant: str, url: str) -> None:
         """Adds an endpoint."""
@@ -74,26 +77,25 @@ async def fenced(
     defaults: Mapping[str, object],
 ) -> AsyncIterator[Fenced]:
     """Runs a replica that can connect to these ports of 127.0.0.1. `section` has `egress` only if it is given."""
-    (folder / "allowed.json").write_text(json.dumps([("127.0.0.1", port) for port in ports]))
     async with await AsyncConnection.connect(installation.dsn, autocommit=True) as connection:
+        (folder / "ports.json").write_text(json.dumps([*ports, connection.info.port]))
         found = Fenced(connection, folder)
         found.answer({})
         with closed() as port:
-            installation.environment |= {"ENDPOINT_KEY": KEY, "FENCE": str(folder)}
+            installation.environment |= {"ENDPOINT_KEY": KEY, network_guard.SETTINGS: str(folder)}
             endpoints = {**{key: SECTION[key] for key in SECTION if key != "egress"}, **section}
             control = {"url": f"http://127.0.0.1:{port}/", "proxy": None}
             installation.configure({"control": control}, endpoints=endpoints, defaults=defaults)
             for command in ("migrate", "sync"):
                 done = await installation.command(command)
                 assert done.code == 0, done.error
-            installation.environment["PYTHONPATH"] += f":{Path(__file__).with_name('fence')}"
             try:
                 await installation.start()
-                # No test names a foreign address before the fence has stopped a connection to a port of our own.
+                # No test names a foreign address before the guard has stopped a connection to a port of our own.
                 await connection.execute(_CONTROL)
                 await until(connection, "SELECT count(*) > 0 FROM outbox.attempt")
                 assert set(found.stopped()) == {"127.0.0.1"}
-                (folder / "stopped").write_text("")
+                (folder / "refused").write_text("")
                 yield found
             finally:
                 await installation.close()

@@ -1,6 +1,6 @@
 """A tenant's URL reaches no forbidden address, and gets nothing that is meant for the operator's own destinations.
 
-The replicas run behind fence/sitecustomize.py, so even a broken policy would send no packet to a foreign address.
+The replicas run behind the network guard, so even a broken policy would send no packet to a foreign address.
 """
 
 import asyncio

@@ -12,6 +12,7 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import Sandbox
+from tests.support.guard import network_guard
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
@@ -100,10 +101,8 @@ async def shared(
 
 
 def _answer_names(environment: dict[str, str], folder: Path) -> None:
-    table = folder / "names.json"
-    table.write_text(json.dumps(NAMES))
-    environment["NAMES"] = str(table)
-    environment["PYTHONPATH"] = f"{Path(__file__).parent / 'names'}:{environment['PYTHONPATH']}"
+    (folder / "names.json").write_text(json.dumps(NAMES))
+    environment[network_guard.SETTINGS] = str(folder)
 
 
 def _settings(own: Mapping[str, object], port: int) -> dict[str, object]:

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from tests.system.receivers.hostile import HostileSettings
 from tests.unit.http.receiver import Connection, Handler
 
-# The addresses that each name resolves to, in turn; see names/sitecustomize.py.
+# The addresses that each name resolves to, in turn; the network guard answers with them.
 NAMES: dict[str, list[list[str]]] = {
     "nothing.test": [[]],
     "healing.test": [[], [], ["127.0.0.1"]],

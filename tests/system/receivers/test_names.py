@@ -1,6 +1,6 @@
 """Receivers whose host names resolve to all kinds of addresses.
 
-The relay process resolves these names itself (names/sitecustomize.py), so the machine needs no configuration.
+The network guard resolves these names for the relay, so the machine needs no configuration.
 """
 
 import socket

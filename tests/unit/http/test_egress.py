@@ -6,8 +6,6 @@ from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from tests.unit.http.receiver import HEADERS, keep_answering, receiving
 
-pytestmark = pytest.mark.usefixtures("loopback_only")
-
 
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "localhost", "2130706433", "127.1", "0x7f.0.0.1", "[::ffff:127.0.0.1]", "[::1]"]

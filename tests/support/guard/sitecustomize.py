@@ -1,0 +1,15 @@
+"""Installs the network guard in a Python that a test has started. The guard puts this folder first on PYTHONPATH."""
+
+import importlib.machinery
+import importlib.util
+import sys
+from pathlib import Path
+
+import network_guard
+
+network_guard.install()
+
+# Python imports only the first sitecustomize on its path, and a test or the system may have another.
+_others = [each for each in sys.path if Path(each) != network_guard.FOLDER]
+if _spec := importlib.machinery.PathFinder.find_spec("sitecustomize", _others):
+    _spec.loader.exec_module(importlib.util.module_from_spec(_spec))
