@@ -1,8 +1,9 @@
-"""The Pythons of this machine that the relay supports."""
+"""The Pythons of this machine that the relay supports, and packages for their environments."""
 
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 USABLE = (
@@ -22,3 +23,11 @@ def pythons() -> dict[str, Path]:
                 *version, prefix = said.stdout.split()
                 found.setdefault(f"{'.'.join(version)} in {prefix}", python)
     return found
+
+
+def install(python: Path, *arguments: str | Path) -> None:
+    """Runs `pip install` for the environment of this interpreter, which needs no pip of its own."""
+    # As in the Makefile: uv is faster, but does not read pip's configuration.
+    uv = [sys.executable, "-m", "uv", "pip", "install", "--quiet", "--python", python, *arguments]
+    if subprocess.run(uv, check=False).returncode:
+        subprocess.run([sys.executable, "-m", "pip", "--python", python, "install", "--quiet", *arguments], check=True)

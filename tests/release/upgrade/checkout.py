@@ -8,11 +8,12 @@ from pathlib import Path
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
 from tests.support.git import git
+from tests.support.pythons import install
 from tests.support.replica import Installation
 
 ROOT = Path(__file__).parents[3]
 #: The commit of each release, and the number of its last migration.
-RELEASES = {"c051702": 9, "1bb7ded": 32, "09d82df": 42, "b1d131e": 44, "33e3bd7": 47}
+RELEASES = {"c051702": 9, "1bb7ded": 32, "09d82df": 42, "b1d131e": 44, "33e3bd7": 47, "28c35d39": 50}
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}
 
@@ -27,11 +28,7 @@ def installed(commit: str) -> Path:
     folder.mkdir(parents=True)
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", ".venv"], cwd=folder, check=True)
-    python, requirements = ["--python", ".venv/bin/python"], ["--quiet", "--require-hashes", "-r", "requirements.txt"]
-    # As in the Makefile: uv is faster, but does not read pip's configuration.
-    uv = [sys.executable, "-m", "uv", "pip", "install", *python, *requirements]
-    if subprocess.run(uv, cwd=folder, check=False).returncode:
-        subprocess.run([sys.executable, "-m", "pip", *python, "install", *requirements], cwd=folder, check=True)
+    install(folder / ".venv/bin/python", "--require-hashes", "-r", folder / "requirements.txt")
     (folder / ".ready").touch()
     return folder
 
