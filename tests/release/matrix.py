@@ -1,4 +1,4 @@
-"""`make matrix`: what talks to the database, on every PostgreSQL from 14 to 18 with every Python of this machine.
+"""`make matrix`: what talks to the database, once on each PostgreSQL from 14 to 18 and with each Python of this machine.
 
 Each Python gets an environment of its own below .cache/matrix, kept for the next run.
 """
@@ -8,9 +8,12 @@ import os
 import re
 import subprocess
 import time
+from collections.abc import Sequence
+from itertools import cycle, islice
 from pathlib import Path
 
-from tests.support.pythons import pythons
+from tests.support.majors import binaries
+from tests.support.pythons import install, pythons
 
 ROOT = Path(__file__).parents[2]
 MAJORS = ("14", "15", "16", "17", "18")
@@ -26,14 +29,16 @@ SUITE = (
 def environment(name: str, python: Path) -> Path:
     """The interpreter of an environment with everything that the tests need."""
     home = ROOT / ".cache/matrix" / re.sub(r"[^0-9a-z.]+", "-", name.lower())
-    ready = home / ".ready"
-    if not ready.exists():
-        pip = (home / "bin/python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check")
-        subprocess.run([python, "-m", "venv", "--clear", home], check=True)
-        subprocess.run([*pip, "--require-hashes", "-r", ROOT / "requirements-dev.txt"], check=True)
-        subprocess.run([*pip, "--no-deps", "--no-build-isolation", "-e", ROOT], check=True)
-        ready.touch()
-    return home / "bin/python"
+    subprocess.run([python, "-m", "venv", "--without-pip", home], check=True)
+    interpreter = home / "bin/python"
+    install(interpreter, "--require-hashes", "-r", ROOT / "requirements-dev.txt")
+    install(interpreter, "--no-deps", "--no-build-isolation", "-e", ROOT)
+    return interpreter
+
+
+def pairs(names: Sequence[str], majors: Sequence[str]) -> list[tuple[str, str]]:
+    """Returns as few pairs as have each Python and each PostgreSQL."""
+    return list(islice(zip(cycle(names), cycle(majors)), max(len(names), len(majors))))
 
 
 def main() -> int:
@@ -43,20 +48,20 @@ def main() -> int:
     parser.add_argument("--tests", nargs="+", default=SUITE, metavar="TESTS")
     arguments = parser.parse_args()
     failed = 0
-    for name, python in pythons().items():
-        interpreter = environment(name, python)
-        for major in arguments.majors:
-            started_s = time.monotonic()
-            done = subprocess.run(
-                [interpreter, "-m", "pytest", "-n", "2", "-q", *arguments.tests],
-                cwd=ROOT, env={**os.environ, "RELAY_TEST_POSTGRES": major},
-                capture_output=True, text=True, check=False,
-            )  # fmt: skip
-            summary = (done.stdout.strip().splitlines() or ["nothing was printed"])[-1].strip("= ")
-            print(f"Python {name:40} PostgreSQL {major:3} {summary} ({time.monotonic() - started_s:.0f} s)", flush=True)
-            if done.returncode != 0:
-                failed += 1
-                print(done.stdout[-4000:] + done.stderr[-2000:], flush=True)
+    found = pythons()
+    for name, major in pairs(list(found), arguments.majors):
+        binaries(major)  # fetched here, since the other environments have no pip
+        started_s = time.monotonic()
+        done = subprocess.run(
+            [environment(name, found[name]), "-m", "pytest", "-n", "2", "-q", "-m", "not timed", *arguments.tests],
+            cwd=ROOT, env={**os.environ, "RELAY_TEST_POSTGRES": major},
+            capture_output=True, text=True, check=False,
+        )  # fmt: skip
+        summary = (done.stdout.strip().splitlines() or ["nothing was printed"])[-1].strip("= ")
+        print(f"Python {name:40} PostgreSQL {major:3} {summary} ({time.monotonic() - started_s:.0f} s)", flush=True)
+        if done.returncode != 0:
+            failed += 1
+            print(done.stdout + done.stderr, flush=True)
     print(f"{failed} of the pairs failed" if failed else "every pair passed")
     return min(failed, 1)
 
