@@ -51,9 +51,9 @@ def arrived(url: str, *, forget: bool = False) -> tuple[int, int]:
 @contextmanager
 def receiver(delay_ms: float, chain: Chain | None = None, *, resumes: bool = False) -> Iterator[str]:
     """A receiver that answers after `delay_ms`; its URL. With a `chain` it speaks TLS, and may resume sessions."""
-    tls = ["--chain", str(chain.folder), *["--resumes"] * resumes] if chain else []
+    tls = ["--certificate", str(chain.certificate), *["--resumes"] * resumes] if chain else []
     process = subprocess.Popen(
-        [sys.executable, "-m", "tests.bench.receiver", str(delay_ms), *tls],
+        [sys.executable, "-m", "tests.support.sink", str(delay_ms), *tls],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT,
     )  # fmt: skip
     try:

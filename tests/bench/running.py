@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import subprocess
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -16,10 +15,10 @@ from tests.bench import cpu
 from tests.bench.peers.verbs import Job
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import Stage, Used
-from tests.bench.tls import Chain, served
+from tests.bench.tls import Chain
 from tests.support.postgres import Postgres
+from tests.support.sink import ANSWER_WITH_LENGTH, Sink, listening
 
-_ANSWER = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
 _PRODUCERS = b"SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = 'producer'"
 _T = TypeVar("_T")
 
@@ -107,32 +106,10 @@ async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
 async def receiver(chain: Chain | None = None) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
     """Serves a receiver that answers at once; its URL and its arrivals."""
     arrivals: asyncio.Queue[Arrival] = asyncio.Queue()
-    loop, context = asyncio.get_running_loop(), chain.server() if chain else None
-    server = await loop.create_server(lambda: served(_Connection(arrivals), context), "127.0.0.1", 0, backlog=1024)
-    yield f"{'https' if chain else 'http'}://127.0.0.1:{server.sockets[0].getsockname()[1]}/", arrivals
-    server.close()
 
+    def take(sink: Sink, head: bytes, request: bytes) -> None:
+        arrivals.put_nowait(Arrival(sink.at_s, request[len(head) :]))
+        sink.transport.write(ANSWER_WITH_LENGTH)
 
-class _Connection(asyncio.Protocol):
-    """Knows just enough HTTP/1.1 for a client that sends Content-Length."""
-
-    def __init__(self, arrivals: asyncio.Queue[Arrival]) -> None:
-        self._arrivals = arrivals
-        self._buffer = b""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        now_s = time.monotonic()
-        self._buffer += data
-        while (start := self._buffer.find(b"\r\n\r\n") + 4) > 3:
-            head = self._buffer[:start].lower()
-            length = head.index(b"content-length:") + len("content-length:")
-            end = start + int(head[length : head.index(b"\r\n", length)])
-            if len(self._buffer) < end:
-                return
-            self._arrivals.put_nowait(Arrival(now_s, self._buffer[start:end]))
-            self._buffer = self._buffer[end:]
-            self._transport.write(_ANSWER)
+    async with listening(take, chain.server() if chain else None) as port:
+        yield f"{'https' if chain else 'http'}://127.0.0.1:{port}/", arrivals

@@ -21,9 +21,9 @@ from relay.local.sandbox import Sandbox
 from tests.bench.databases import rows
 from tests.bench.databases.plan import COUNTS, FULL, QUICK, RATIOS, SILENT_WITHIN_MS, Plan
 from tests.bench.databases.side import Site
-from tests.bench.receiver import allow_all_files
 from tests.bench.stage import OPTIONS, watched
 from tests.stress.tenants.figures import HEADING
+from tests.support.sink import allow_all_files
 
 _COMPARISONS = {"cpu": rows.cpu_time, "deliveries": rows.deliveries, "quiet": rows.quiet, "silent": rows.silent}
 

@@ -2,11 +2,10 @@
 
 import asyncio
 import contextlib
-import time
 from collections import defaultdict
 from collections.abc import AsyncIterator
 
-from tests.bench.arrivals import ANSWER
+from tests.support.sink import ANSWER, Sink, header, listening
 
 
 class Ledger:
@@ -24,59 +23,34 @@ class Ledger:
         self.misnamed = 0
         self._newest: dict[tuple[str, bytes], int] = {}
 
-    def record(self, head: bytes) -> None:
+    def record(self, head: bytes, now_s: float) -> None:
         """Counts a request, whose head is in lower case."""
-        topic, job = _header(head, b"relay-topic"), int(_header(head, b"relay-sequence"))
-        database, self.last_s = topic.decode(), time.monotonic()
+        topic, job = header(head, b"relay-topic"), int(header(head, b"relay-sequence"))
+        database, self.last_s = topic.decode(), now_s
         self.in_flight += 1
         self.most_in_flight = max(self.most_in_flight, self.in_flight)
-        self.misnamed += _header(head, b"relay-database") != (topic if self._named else b"")
+        self.misnamed += header(head, b"relay-database") != (topic if self._named else b"")
         if job in self.at_s[database]:
             return
         self.at_s[database][job] = self.last_s
         self.arrived += 1
-        if entity := _header(head, b"relay-entity-key"):
+        if entity := header(head, b"relay-entity-key"):
             self.inversions += job < self._newest.get((database, entity), 0)
             self._newest[database, entity] = job
 
     @contextlib.asynccontextmanager
     async def served(self) -> AsyncIterator[str]:
         """Serves the receiver; its URL."""
-        server = await asyncio.get_running_loop().create_server(lambda: _Connection(self), "127.0.0.1", 0, backlog=1024)
-        with contextlib.closing(server):
-            yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+        async with listening(self._take) as port:
+            yield f"http://127.0.0.1:{port}/"
 
+    def _take(self, sink: Sink, head: bytes, _request: bytes) -> None:
+        self.record(head, sink.at_s)
+        if self.delay_s:
+            asyncio.get_running_loop().call_later(self.delay_s, self._answer, sink)
+        else:
+            self._answer(sink)
 
-class _Connection(asyncio.Protocol):
-    """Knows just enough HTTP/1.1 for a client that sends Content-Length."""
-
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        self._buffer = b""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        self._buffer += data
-        while (end := self._buffer.find(b"\r\n\r\n") + 4) > 3:
-            head = self._buffer[:end].lower()
-            end += int(_header(head, b"content-length"))
-            if len(self._buffer) < end:
-                return
-            self._buffer = self._buffer[end:]
-            self._ledger.record(head)
-            if self._ledger.delay_s:
-                asyncio.get_running_loop().call_later(self._ledger.delay_s, self._answer)
-            else:
-                self._answer()
-
-    def _answer(self) -> None:
-        self._ledger.in_flight -= 1
-        self._transport.write(ANSWER)
-
-
-def _header(head: bytes, name: bytes) -> bytes:
-    start = head.find(b"\r\n" + name + b": ")
-    return head[start + len(name) + 4 : head.index(b"\r\n", start + 2)] if start >= 0 else b""
+    def _answer(self, sink: Sink) -> None:
+        self.in_flight -= 1
+        sink.transport.write(ANSWER)

@@ -16,13 +16,13 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from relay.local.sandbox import Sandbox
-from tests.bench.receiver import allow_all_files
 from tests.bench.sleep import parts
 from tests.bench.sleep.fleet import Site
 from tests.bench.sleep.plan import FULL, MAX_CONNECTIONS, QUICK, REPLICAS
 from tests.bench.sleep.watch import refused
 from tests.stress.tenants.side import peak_mib
 from tests.support.postgres import Postgres
+from tests.support.sink import allow_all_files
 
 _PARTS = ("cpu", "deliveries", "wake", "visit", "herd", "memory")
 _OPTIONS = {

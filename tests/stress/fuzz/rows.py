@@ -23,6 +23,7 @@ from relay.local.sandbox import Sandbox
 from relay.rules.request import valid_traceparent, valid_tracestate
 from tests.stress.fuzz.case import NASTY, Check, came_to, texts
 from tests.support.postgres import Postgres
+from tests.support.sink import ANSWER, Sink, Take, listening, parts
 
 MIB = 1_048_576
 _LOGIN = "fuzz_producer"
@@ -89,31 +90,15 @@ _columns = st.builds(
 Request = tuple[bytes, list[tuple[str, str]], bytes]
 
 
-class Sink(asyncio.Protocol):
-    """Takes requests apart by hand, so that no library hides what was in them; answers 204."""
+def recording(requests: list[Request]) -> Take:
+    """Adds each request to `requests`, and answers 204."""
 
-    def __init__(self, requests: list[Request]) -> None:
-        self._requests = requests
-        self._data = b""
+    def take(sink: Sink, _head: bytes, request: bytes) -> None:
+        first, headers, body = parts(request)
+        requests.append((first, [(name.decode("latin-1"), text.decode("latin-1")) for name, _, text in headers], body))
+        sink.transport.write(ANSWER)
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """As asyncio has it."""
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        """As asyncio has it."""
-        self._data += data
-        while b"\r\n\r\n" in self._data:
-            head, rest = self._data.split(b"\r\n\r\n", 1)
-            first, *lines = head.split(b"\r\n")
-            headers = [(name, value) for name, _, value in (line.decode("latin-1").partition(": ") for line in lines)]
-            size = int(dict(headers)["Content-Length"])
-            if len(rest) < size:
-                return
-            self._requests.append((first, headers, rest[:size]))
-            self._data = rest[size:]
-            self._transport.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+    return take
 
 
 @contextmanager
@@ -164,23 +149,21 @@ async def _deliver(
     sandbox: Sandbox, dsn: str, owner: psycopg.Connection[Any], let_in: dict[int, dict[str, Any]]
 ) -> None:
     requests: list[Request] = []
-    loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: Sink(requests), "127.0.0.1", 0)
-    url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
     file = sandbox.path / "relay.yaml"
-    file.write_text(json.dumps({"destinations": {"fuzz": {"url": url, "topics": ["*"], "signed": False}}}))
     environment = {
         **os.environ,
         "RELAY_DATABASE_DSN": dsn,
         "RELAY_CONFIG": str(file),
         "PYTHONPATH": str(Path(relay.__file__).parents[1]),
     }
-    replica = sandbox.start([sys.executable, "-m", "relay", "run"], log=sandbox.path / "relay.log", env=environment)
-    async with asyncio.timeout(_PATIENCE_S + len(let_in) / 50):
-        while len({sequence(each) for each in requests}) < len(let_in):
-            await asyncio.sleep(0.1)
-            assert replica.poll() is None, (sandbox.path / "relay.log").read_text()[-2000:]
-    server.close()
+    async with listening(recording(requests)) as port:
+        url = f"http://127.0.0.1:{port}/"
+        file.write_text(json.dumps({"destinations": {"fuzz": {"url": url, "topics": ["*"], "signed": False}}}))
+        replica = sandbox.start([sys.executable, "-m", "relay", "run"], log=sandbox.path / "relay.log", env=environment)
+        async with asyncio.timeout(_PATIENCE_S + len(let_in) / 50):
+            while len({sequence(each) for each in requests}) < len(let_in):
+                await asyncio.sleep(0.1)
+                assert replica.poll() is None, (sandbox.path / "relay.log").read_text()[-2000:]
     assert len(requests) == len(let_in)
     for request in requests:
         columns = let_in[sequence(request)]

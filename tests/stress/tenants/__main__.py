@@ -20,7 +20,6 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, dataclass, field
 
 from relay.local.sandbox import Sandbox
-from tests.bench.receiver import allow_all_files
 from tests.bench.tls import Chain
 from tests.stress.tenants import costs, load
 from tests.stress.tenants.figures import HEADING, LIMITS, MEMORY, Figure, most_mib_for_hosts
@@ -29,6 +28,7 @@ from tests.stress.tenants.receivers import receivers
 from tests.stress.tenants.seed import TEN, Population
 from tests.stress.tenants.side import Side, Template, template
 from tests.support.postgres import Postgres
+from tests.support.sink import allow_all_files
 
 _MEASUREMENTS = {
     "idle": costs.idle,

@@ -1,6 +1,5 @@
 """One delivery as its bytes: what really arrives at a receiver's socket."""
 
-import asyncio
 import random
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
@@ -9,6 +8,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.pipeline.deliver import Deliverer
+from tests.support.sink import LAST_ANSWER, Sink, listening, parts
 
 JOB = Job(
     id=7,
@@ -40,21 +40,18 @@ class Arrived:
 
 async def deliver(job: Job, destination: Destination) -> Arrived:
     """Delivers `job` to a raw socket in place of the destination's host, and returns what came out of it."""
-    arrived: asyncio.Future[Arrived] = asyncio.get_running_loop().create_future()
+    requests: list[bytes] = []
 
-    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        head = (await reader.readuntil(b"\r\n\r\n")).decode("ascii").removesuffix("\r\n\r\n")
-        line, *rest = head.split("\r\n")
-        headers = [(name, value) for name, _, value in (each.partition(": ") for each in rest)]
-        body = await reader.readexactly(int(dict(headers)["Content-Length"]))
-        writer.write(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
-        writer.close()
-        arrived.set_result(Arrived(line, headers, body))
+    def take(sink: Sink, _head: bytes, request: bytes) -> None:
+        requests.append(request)
+        sink.transport.write(LAST_ANSWER)
+        sink.transport.close()
 
-    server = await asyncio.start_server(handle, "127.0.0.1", 0)
-    async with server, Sender() as sender:
-        port = server.sockets[0].getsockname()[1]
+    async with listening(take) as port, Sender() as sender:
         url = f"http://127.0.0.1:{port}{urlsplit(destination.url).path}"
         ended = await Deliverer(sender.send, random.Random(1)).deliver(job, replace(destination, url=url))
         assert ended.settlement.status == "done", ended
-        return await arrived
+    [(line, headers, body)] = map(parts, requests)
+    pairs = [(name.decode("ascii"), value.decode("ascii")) for name, _, value in headers]
+    assert dict(pairs)["Content-Length"] == str(len(body))
+    return Arrived(line.decode("ascii"), pairs, body)

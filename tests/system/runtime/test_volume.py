@@ -2,7 +2,6 @@
 
 import asyncio
 import resource
-import subprocess
 import sys
 from pathlib import Path
 
@@ -10,6 +9,7 @@ import pytest
 
 from tests.conftest import Connection
 from tests.support.replica import Installation, Replica
+from tests.support.sink import ANSWER, Sink, header, listening
 from tests.support.table import until
 
 # Memory grows at first, until the connections are open and the queue of outcomes has reached its limit.
@@ -26,18 +26,21 @@ def resident_mib(replica: Replica) -> float:
 
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="memory is read from /proc")
 async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Installation, connection: Connection) -> None:
-    sink = await asyncio.create_subprocess_exec(
-        sys.executable,
-        "-m",
-        "tests.system.runtime.sink",
-        str(FEW),
-        str(ALL),
-        env=installation.environment,
-        stdout=subprocess.PIPE,
-    )
-    assert sink.stdout is not None
-    try:
-        port = int(await sink.stdout.readline())
+    requests = 0
+    jobs: set[int] = set()
+    milestones = [FEW, ALL]
+    requests_at_milestone: asyncio.Queue[int] = asyncio.Queue()
+
+    def take(sink: Sink, head: bytes, _request: bytes) -> None:
+        nonlocal requests
+        sink.transport.write(ANSWER)
+        requests += 1
+        jobs.add(int(header(head, b"relay-sequence")))
+        if milestones and len(jobs) >= milestones[0]:
+            milestones.pop(0)
+            requests_at_milestone.put_nowait(requests)
+
+    async with listening(take) as port:
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/", "max_in_flight": 128}})
         replicas = await installation.start_two()
         # A replica that sees another one hashes its configuration once, which takes 16 MiB for a moment.
@@ -47,15 +50,12 @@ async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Instal
             " SELECT 't', 'shop', to_json(n) FROM generate_series(1, %s) n",
             (ALL,),
         )
-        await sink.stdout.readline()
+        await requests_at_milestone.get()
         early = [resident_mib(replica) for replica in replicas]
-        requests = int(await sink.stdout.readline())
+        sent = await requests_at_milestone.get()
         late = [resident_mib(replica) for replica in replicas]
         # No replica was killed, so no job is sent twice.
-        assert requests == ALL
+        assert sent == ALL
         assert all(after - before < GROWTH_MIB for before, after in zip(early, late, strict=True)), (early, late)
         await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", ALL)
         assert [await replica.stop() for replica in replicas] == [0, 0]
-    finally:
-        sink.kill()
-        await sink.wait()

@@ -10,8 +10,9 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
-from tests.stress.fuzz.rows import Request, Sink, sequence
+from tests.stress.fuzz.rows import Request, recording, sequence
 from tests.support.replica import Installation
+from tests.support.sink import listening
 
 LOGIN = "security_producer"
 
@@ -35,9 +36,8 @@ class Wire:
 async def wire() -> AsyncIterator[Wire]:
     """A receiver that answers every request with 204."""
     found = Wire()
-    server = await asyncio.get_running_loop().create_server(lambda: Sink(found.requests), "127.0.0.1", 0)
-    found.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/hook?of=the-operator"
-    async with server:
+    async with listening(recording(found.requests)) as port:
+        found.url = f"http://127.0.0.1:{port}/hook?of=the-operator"
         yield found
 
 

@@ -1,0 +1,151 @@
+"""A receiver that costs a fraction of any client's CPU time: `listening` in this process, or as a process of its own.
+
+The process answers each POST with 204 after `delay_ms`. It counts what arrives by Idempotency-Key, so that a side that
+delivers less, or twice, cannot win. `GET /` answers with the counts and forgets them; `GET /count` only answers. After
+a POST to a path that begins with /close, the client has to close the connection.
+"""
+
+import argparse
+import asyncio
+import contextlib
+import json
+import resource
+import ssl
+import sys
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
+
+from tests.support.tls import Served, key_shares, served, server_context
+
+ANSWER = b"HTTP/1.1 204 No Content\r\n\r\n"
+ANSWER_WITH_LENGTH = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
+LAST_ANSWER = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
+
+#: Gets the connection, on which it writes the answer; the head in lower case; and the whole request as it was sent.
+Take = Callable[["Sink", bytes, bytes], None]
+
+
+class Sink(asyncio.Protocol):
+    """One connection. It reads just enough HTTP/1.1 for a client that sends Content-Length.
+
+    `at_s` is when the last bytes arrived, by the monotonic clock. `is_new` holds until a request has been taken.
+    """
+
+    def __init__(self, take: Take) -> None:
+        self.at_s = 0.0
+        self.is_new = True
+        self._take = take
+        self._pieces: list[bytes] = []  # of an incomplete request; joined late, so that a long body is copied once
+        self._missing = 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        assert isinstance(transport, asyncio.Transport)
+        self.transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        self.at_s = time.monotonic()
+        if self._pieces:
+            self._pieces.append(data)
+            self._missing -= len(data)
+            if self._missing > 0:
+                return
+            data, self._pieces = b"".join(self._pieces), []
+        while data:
+            start = data.find(b"\r\n\r\n") + 4
+            head = data[:start].lower()
+            end = start + int(header(head, b"content-length") or 0) if start > 3 else len(data) + 1
+            if len(data) < end:
+                self._pieces, self._missing = [data], end - len(data)
+                return
+            self._take(self, head, data[:end])
+            data, self.is_new = data[end:], False
+
+
+def header(head: bytes, name: bytes) -> bytes:
+    """The value of a header, or nothing."""
+    start = head.find(b"\r\n%b:" % name)
+    return head[start + len(name) + 3 : head.index(b"\r\n", start + 2)].strip() if start >= 0 else b""
+
+
+def parts(request: bytes) -> tuple[bytes, Iterator[tuple[bytes, bytes, bytes]], bytes]:
+    """The first line, each header as name, separator and value, and the body. No library hides what was in them."""
+    head, _, body = request.partition(b"\r\n\r\n")
+    first, *lines = head.split(b"\r\n")
+    return first, (line.partition(b": ") for line in lines), body
+
+
+@contextlib.asynccontextmanager
+async def listening(take: Take, tls: ssl.SSLContext | None = None, *, backlog: int = 1024) -> AsyncIterator[int]:
+    """Calls `take` for each request to a port of 127.0.0.1, and yields the port."""
+    loop = asyncio.get_running_loop()
+    server = await loop.create_server(lambda: served(Sink(take), tls), "127.0.0.1", 0, backlog=backlog)
+    with contextlib.closing(server):
+        yield server.sockets[0].getsockname()[1]
+
+
+class Counter:
+    """What has arrived at the process since it was last asked."""
+
+    def __init__(self, delay_s: float) -> None:
+        self._delay_s = delay_s
+        self.requests = 0
+        self.keys: set[bytes] = set()
+        self.handshakes = self.resumed = 0
+        self.hello = b""
+
+    def take(self, sink: Sink, head: bytes, _request: bytes) -> None:
+        transport = sink.transport
+        if sink.is_new and isinstance(transport, Served):
+            self.handshakes += 1
+            self.resumed += transport.resumed
+            self.hello = transport.hello
+        if head.startswith(b"get"):
+            transport.write(self.report(forget=not head.startswith(b"get /count")))
+            return
+        self.requests += 1
+        self.keys.add(header(head, b"idempotency-key"))
+        answer = LAST_ANSWER if head.startswith(b"post /close") else ANSWER_WITH_LENGTH
+        if self._delay_s:
+            asyncio.get_running_loop().call_later(self._delay_s, transport.write, answer)
+        else:
+            transport.write(answer)
+
+    def report(self, *, forget: bool) -> bytes:
+        counts = {"requests": self.requests, "keys": len(self.keys)}
+        tls = {"handshakes": self.handshakes, "resumed": self.resumed, "key_shares": key_shares(self.hello)}
+        body = json.dumps(counts | tls).encode()
+        if forget:
+            self.requests, self.keys, self.handshakes, self.resumed = 0, set(), 0, 0
+        return b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
+
+
+def allow_all_files() -> None:
+    """Raises the soft limit of open files, since a receiver has the other end of thousands of connections."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+async def serve(delay_ms: float, tls: ssl.SSLContext | None) -> None:
+    """Serves until its standard input ends; the first line of output is the port."""
+    async with listening(Counter(delay_ms / 1000).take, tls, backlog=4096) as port:
+        print(port, flush=True)  # noqa: T201
+        await asyncio.to_thread(sys.stdin.read)
+
+
+def main() -> None:
+    """Serves as the command line says."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("delay_ms", type=float)
+    parser.add_argument("--certificate", type=Path, help="serve TLS with the key and the certificates in this file")
+    parser.add_argument("--resumes", action="store_true", help="issue tickets, and resume their sessions")
+    arguments = parser.parse_args()
+    tls = None
+    if arguments.certificate:
+        tls = server_context(arguments.certificate, resumes=arguments.resumes)
+        allow_all_files()
+    asyncio.run(serve(arguments.delay_ms, tls))
+
+
+if __name__ == "__main__":
+    main()
