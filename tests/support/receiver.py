@@ -1,13 +1,24 @@
-"""A receiver on a real socket that records what arrives and answers as the test says."""
+"""A receiver on a real socket that answers as the test says: with whole responses, or byte by byte."""
 
 import asyncio
+import contextlib
+import socket
+import ssl
+import struct
+import threading
 import time
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import KW_ONLY, dataclass, field
 from types import TracebackType
 from typing import Self
 
 from aiohttp import web
+
+from relay.model.destination import Destination
+
+OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+UNSENDABLE = 2**24  # bytes; larger than all buffers between the sender and a receiver that does not read
+HEADERS = [("Content-Type", "application/json"), ("User-Agent", "outbox-relay/test")]
 
 
 @dataclass
@@ -54,20 +65,94 @@ def status(number: int, **headers: str) -> Answer:
     return answer
 
 
+class Connection:
+    """One accepted connection. `lost` is set when the sender has closed it."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, number: int) -> None:
+        self.reader = reader
+        self.writer = writer
+        self.number = number
+        self.lost = asyncio.Event()
+        self.read = 0  # bytes that `until_lost` read
+
+    async def head(self) -> bytes:
+        return await self.reader.readuntil(b"\r\n\r\n")
+
+    async def request(self) -> tuple[bytes, bytes]:
+        head = await self.head()
+        length = int(head.lower().partition(b"content-length:")[2].split(b"\r\n")[0])
+        return head, await self.reader.readexactly(length)
+
+    async def write(self, data: bytes) -> None:
+        self.writer.write(data)
+        await self.writer.drain()
+
+    async def until_lost(self) -> None:
+        """Reads until the sender closes or resets the connection."""
+        with contextlib.suppress(OSError):
+            while chunk := await self.reader.read(65_536):
+                self.read += len(chunk)
+        self.lost.set()
+
+    def reset(self) -> None:
+        """Reset the connection."""
+        sock = self.writer.get_extra_info("socket")
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.writer.transport.abort()
+
+
+Handler = Callable[[Connection], Awaitable[None]]
+
+
+def answering(*segments: bytes) -> Handler:
+    """A handler that reads one request, writes the segments and closes the connection."""
+
+    async def handler(connection: Connection) -> None:
+        await connection.request()
+        for segment in segments:
+            await connection.write(segment)
+            await asyncio.sleep(0.01)  # otherwise the kernel joins the segments
+
+    return handler
+
+
+async def keep_answering(connection: Connection) -> None:
+    """Respond with 200 to every request until the connection ends."""
+    while True:
+        await connection.request()
+        await connection.write(OK)
+
+
 @dataclass
 class Receiver:
-    """An HTTP server on `host` as an async context manager. `answer` may be replaced at any time."""
+    """An HTTP server on `host` as an async context manager. `answer` may be replaced at any time.
+
+    With a `handler`, it reads no requests and records no `arrivals`: it runs the handler for each of its `connections`,
+    and closes the connection when that returns. A `listener` takes the place of `host` and `port`, and is closed at
+    the end.
+    """
 
     answer: Answer = accept
     port: int = 0
     host: str = "127.0.0.1"
     arrivals: list[Arrival] = field(default_factory=list)
+    _: KW_ONLY
+    handler: Handler | None = None
+    tls: ssl.SSLContext | None = None
+    listener: socket.socket | None = None
+    connections: list[Connection] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
-    _runner: web.AppRunner | None = field(default=None, repr=False)
+    _tasks: list[asyncio.Task[None]] = field(default_factory=list, repr=False)
+    _stack: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack, repr=False)
 
     def url(self, path: str = "/hook") -> str:
         """The address of `path` on this receiver."""
         return f"http://{self.host}:{self.port}{path}"
+
+    def destination(self, **settings: object) -> Destination:
+        """A destination at this receiver."""
+        values: dict[str, object] = {"url": self.url(), "deadline_s": 5.0}
+        return Destination("receiver", **(values | settings))  # type: ignore[arg-type]
 
     async def wait_for(self, number: int) -> list[Arrival]:
         """Waits (30 s at most) until `number` requests have been answered, and returns the answered ones."""
@@ -108,18 +193,93 @@ class Receiver:
         async with self._changed:
             self._changed.notify_all()
 
-    async def __aenter__(self) -> Self:
+    def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        connection = Connection(reader, writer, len(self.connections) + 1)
+        self.connections.append(connection)
+        self._tasks.append(asyncio.create_task(self._serve(connection)))
+
+    async def _serve(self, connection: Connection) -> None:
+        assert self.handler is not None
+        try:
+            await self.handler(connection)
+        except (OSError, asyncio.IncompleteReadError):
+            connection.lost.set()
+        finally:
+            connection.writer.close()
+
+    async def _hang_up(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for connection in self.connections:
+            connection.writer.transport.abort()
+            with contextlib.suppress(OSError):
+                await connection.writer.wait_closed()
+
+    async def _protocols(self) -> Callable[[], asyncio.BaseProtocol]:
+        if self.handler is not None:
+            self._stack.push_async_callback(self._hang_up)
+            return lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit=4096), self._accepted)
         application = web.Application(client_max_size=16 * 1024 * 1024)
         application.router.add_route("*", "/{path:.*}", self._handle)
-        self._runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
-        await self._runner.setup()
-        site = web.TCPSite(self._runner, self.host, self.port)
-        await site.start()
-        self.port = self._runner.addresses[0][1]
+        runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
+        await runner.setup()
+        self._stack.push_async_callback(runner.cleanup)
+        assert runner.server is not None
+        return runner.server
+
+    async def __aenter__(self) -> Self:
+        family = socket.AF_INET6 if ":" in self.host else socket.AF_INET
+        listener = self.listener or socket.create_server((self.host, self.port), family=family)
+        self.port = listener.getsockname()[1]
+        # asyncio listens anew, by default with a backlog of 100. Beyond it, the kernel drops connections for seconds.
+        server = await asyncio.get_running_loop().create_server(
+            await self._protocols(), sock=listener, ssl=self.tls, backlog=2048
+        )
+        self._stack.callback(server.close)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if self._runner is not None:
-            await self._runner.cleanup()
+        await self._stack.aclose()
+
+
+def receiving(
+    handler: Handler, *, tls: ssl.SSLContext | None = None, buffer_bytes: int | None = None, port: int = 0
+) -> Receiver:
+    """A receiver that runs `handler` for each connection. `buffer_bytes` limits what the kernel receives for it."""
+    listener = socket.create_server(("127.0.0.1", port))
+    if buffer_bytes is not None:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
+    return Receiver(handler=handler, tls=tls, listener=listener)
+
+
+@contextlib.contextmanager
+def blocking(converse: Callable[[socket.socket], None], secure: ssl.SSLContext | None = None) -> Iterator[int]:
+    """The port of a server in a thread. It passes one connection after the other to `converse`, and then closes it.
+
+    It is for what a `Receiver` cannot do: act while the event loop is blocked, leave data unread, or send a TLS alert.
+    """
+
+    def serve() -> None:
+        while True:
+            try:
+                accepted, _ = listener.accept()
+            except OSError:
+                return
+            with contextlib.suppress(OSError):
+                # Otherwise the kernel delays the response until an acknowledgement arrives, which never does.
+                accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                with secure.wrap_socket(accepted, server_side=True) if secure else accepted as connection:
+                    converse(connection)
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    thread = threading.Thread(target=serve)
+    thread.start()
+    try:
+        yield listener.getsockname()[1]
+    finally:
+        listener.shutdown(socket.SHUT_RDWR)
+        listener.close()
+        thread.join(10)

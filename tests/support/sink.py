@@ -8,6 +8,7 @@ a POST to a path that begins with /close, the client has to close the connection
 import argparse
 import asyncio
 import contextlib
+import itertools
 import json
 import resource
 import ssl
@@ -54,8 +55,9 @@ class Sink(asyncio.Protocol):
         while data:
             start = data.find(b"\r\n\r\n") + 4
             head = data[:start].lower()
-            end = start + int(header(head, b"content-length") or 0) if start > 3 else len(data) + 1
-            if len(data) < end:
+            _, found, rest = head.partition(b"\r\ncontent-length:")  # faster than `header`
+            end = start + int(rest[: rest.index(b"\r")]) if found else start
+            if start < 4 or len(data) < end:
                 self._pieces, self._missing = [data], end - len(data)
                 return
             self._take(self, head, data[:end])
@@ -72,7 +74,7 @@ def parts(request: bytes) -> tuple[bytes, Iterator[tuple[bytes, bytes, bytes]], 
     """The first line, each header as name, separator and value, and the body. No library hides what was in them."""
     head, _, body = request.partition(b"\r\n\r\n")
     first, *lines = head.split(b"\r\n")
-    return first, (line.partition(b": ") for line in lines), body
+    return first, map(bytes.partition, lines, itertools.repeat(b": ")), body
 
 
 @contextlib.asynccontextmanager

@@ -21,11 +21,10 @@ from tests.support import names as resolving
 from tests.support.endpoints import enable
 from tests.support.pages import snippet
 from tests.support.ports import free_port, listens
-from tests.support.receiver import Receiver
+from tests.support.receiver import HEADERS, Receiver, keep_answering, receiving
 from tests.support.replica import Installation
 from tests.support.table import rows
 from tests.system.endpoints.tenants import add, ends, insert, numbers
-from tests.unit.http.receiver import HEADERS, keep_answering, receiving
 
 names = resolving.names
 pytestmark = pytest.mark.usefixtures("names")

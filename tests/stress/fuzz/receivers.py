@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Literal
@@ -14,6 +15,7 @@ from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
 from tests.stress.fuzz.answers import noise, pieces
 from tests.stress.fuzz.case import Check, came_to
+from tests.support.receiver import Connection, receiving
 
 End = Literal["close", "reset", "stay"]
 _BODY = b'{"order": 42}'
@@ -28,31 +30,29 @@ class Stage:
         self.played = asyncio.Event()
         self.open = 0
 
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def serve(self, connection: Connection) -> None:
         """One connection."""
+        # Otherwise the kernel holds a piece back, and it arrives during the next request.
+        connection.writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.open += 1
         try:
             while True:
-                path = (await reader.readuntil(b"\r\n\r\n")).split(b" ", 2)[1]
-                await reader.readexactly(len(_BODY))
-                if path == b"/noise" and not await self._play(writer):
+                head, _ = await connection.request()
+                path = head.split(b" ", 2)[1]
+                if path == b"/noise" and not await self._play(connection):
                     return
                 if path != b"/noise":
-                    writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(path), path))
-        except (OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
-            pass  # the client's right, and the end of the run
+                    await connection.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(path), path))
         finally:
             self.played.set()
-            writer.close()
             self.open -= 1
 
-    async def _play(self, writer: asyncio.StreamWriter) -> bool:
+    async def _play(self, connection: Connection) -> bool:
         for piece in self.script:
-            writer.write(piece)
-            await writer.drain()
+            await connection.write(piece)
             await asyncio.sleep(0)
         if self.end == "reset":
-            writer.transport.abort()
+            connection.writer.transport.abort()
         self.played.set()
         return self.end == "stay"
 
@@ -62,8 +62,8 @@ def opened() -> Iterator[Check]:
     """A loop, a server and a sender with its kept connections for all cases."""
     with asyncio.Runner() as runner:
         stage, sender, names = Stage(), Sender(), itertools.count()
-        server = runner.run(asyncio.start_server(stage.serve, "127.0.0.1", 0))
-        origin = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        receiver = runner.run(receiving(stage.serve).__aenter__())
+        origin = receiver.url("")
 
         async def case(script: list[bytes], end: End) -> None:
             stage.script, stage.end = script, end
@@ -89,4 +89,4 @@ def opened() -> Iterator[Check]:
 
         yield check
         runner.run(sender.__aexit__(None, None, None))
-        server.close()
+        runner.run(receiver.__aexit__(None, None, None))

@@ -12,8 +12,7 @@ from aiohttp import web
 
 from relay.http.sender import Sender
 from relay.model.destination import Destination
-from tests.support.receiver import Arrival, Receiver
-from tests.unit.http.receiver import keep_answering, receiving
+from tests.support.receiver import Arrival, Receiver, keep_answering, receiving
 
 SHOP = Destination("shop", "https://shop.invalid/secret-path", deadline_s=5)
 

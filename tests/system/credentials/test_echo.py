@@ -12,11 +12,10 @@ from relay.model.destination import Destination
 from relay.operator.ping import ping
 from relay.rules.decide import decide
 from relay.rules.request import headers
-from tests.support.receiver import Arrival
+from tests.support.receiver import Arrival, Connection, receiving
 from tests.system.credentials.conftest import Setting
 from tests.unit.config.conftest import SECRET as SIGNING_SECRET
 from tests.unit.config.conftest import Load
-from tests.unit.http.receiver import Connection, receiving
 from tests.unit.rules.test_decide import JOB
 
 BEARER = "auth: {bearer: {env: K}}"

@@ -14,10 +14,9 @@ from relay.errors import ExpiredError
 from relay.http import renewal
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
-from tests.support.receiver import Arrival, status
+from tests.support.receiver import Arrival, Connection, receiving, status
 from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET
-from tests.unit.http.receiver import Connection, receiving
 
 DELIVERED = 204
 # The deadline of the request that waits, or that of the fetch, which may have begun earlier.

@@ -19,12 +19,11 @@ from relay.local.sandbox import Sandbox
 from relay.model.endpoint import Credentials, SigningSecret
 from tests.support.endpoints import KEY
 from tests.support.postgres import Postgres
-from tests.support.receiver import Arrival, Receiver, accept, status
+from tests.support.receiver import Arrival, Connection, Receiver, accept, keep_answering, receiving, status
 from tests.support.replica import SECRET, Installation
 from tests.support.table import value
 from tests.system.endpoints.fenced import Fenced, fenced
 from tests.system.receivers.test_egress import LOOPBACK, NEVER, NOT_AN_ADDRESS
-from tests.unit.http.receiver import Connection, keep_answering, receiving
 from tests.unit.http.test_tls import Authority
 
 REFUSED = {"refused when saved", "egress", "dns"}

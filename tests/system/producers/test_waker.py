@@ -23,7 +23,7 @@ from sqlalchemy.pool import NullPool
 from outbox_producer import Job, Waker
 from tests.support.pages import ROOT, snippet
 from tests.support.ports import free_port
-from tests.support.receiver import Arrival, Receiver, status
+from tests.support.receiver import Arrival, Connection, Receiver, receiving, status
 from tests.system.producers.scenario import jobs
 from tests.system.producers.test_pages import names, url
 
@@ -143,13 +143,12 @@ async def test_the_token_goes_only_to_a_server_with_the_right_certificate(
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, OSError):
-            heads.append(await reader.readuntil(b"\r\n\r\n"))
-            writer.write(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
+    async def answer(connection: Connection) -> None:
+        heads.append(await connection.head())
+        await connection.write(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
 
-    async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context) as server:
-        waker = Waker(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", TOKEN, timeout_s=30)
+    async with receiving(answer, tls=context) as server:
+        waker = Waker(f"https://127.0.0.1:{server.port}", TOKEN, timeout_s=30)
         waker.wake()
         assert await asyncio.to_thread(waker.flush, 30)
     assert len(heads) == requests

@@ -14,12 +14,11 @@ import pytest
 from relay.local.sandbox import Sandbox
 from tests.support.guard import network_guard
 from tests.support.postgres import Postgres
-from tests.support.receiver import Receiver
+from tests.support.receiver import Receiver, receiving
 from tests.support.replica import Installation
 from tests.system.receivers import certificates
 from tests.system.receivers.hostile import NEW_SECRET, USUAL, Hostile, HostileSettings, Receivers
 from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named, one_port, port_of
-from tests.unit.http.receiver import receiving
 from tests.unit.http.test_tls import Authority
 
 PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 201)}

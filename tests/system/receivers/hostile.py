@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TypedDict, Unpack
 
 from tests.conftest import Connection as Database
+from tests.support.receiver import Connection, Handler, Receiver
 from tests.support.replica import Replica
 from tests.support.table import rows, until, value
-from tests.unit.http.receiver import Connection, Handler, Receiver
 
 DEADLINE_S = 1.0
 GROWTH_KIB = 30 * 1024  # most memory that all receivers together may add to the relay's peak

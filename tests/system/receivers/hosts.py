@@ -1,13 +1,12 @@
 """Unresponsive ports, host names that resolve to anything, and destinations that use them."""
 
-import asyncio
 import contextlib
 import errno
 import socket
 from collections.abc import AsyncIterator, Iterator, Mapping
 
+from tests.support.receiver import Handler, Receiver
 from tests.system.receivers.hostile import HostileSettings
-from tests.unit.http.receiver import Connection, Handler
 
 # The addresses that each name resolves to, in turn; the network guard answers with them.
 NAMES: dict[str, list[list[str]]] = {
@@ -62,15 +61,9 @@ def filtering(listener: socket.socket) -> Iterator[None]:
 @contextlib.asynccontextmanager
 async def serving(handler: Handler, *listeners: socket.socket) -> AsyncIterator[None]:
     """Runs `handler` for each connection to these sockets, which stay open afterwards."""
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError, asyncio.IncompleteReadError):
-            await handler(Connection(reader, writer, 0))
-        writer.close()
-
     async with contextlib.AsyncExitStack() as stack:
         for listener in listeners:
-            await stack.enter_async_context(await asyncio.start_server(serve, sock=listener.dup()))
+            await stack.enter_async_context(Receiver(handler=handler, listener=listener.dup()))
         yield
 
 

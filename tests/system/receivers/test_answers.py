@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from tests.support.receiver import OK, Connection, Handler, answering
 from tests.system.receivers.hostile import Receivers, never
-from tests.unit.http.receiver import OK, Connection, Handler, answering
 
 NO_BODY = b"Content-Length: 0\r\n\r\n"
 

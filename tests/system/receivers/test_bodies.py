@@ -4,9 +4,9 @@ import gzip
 
 import pytest
 
+from tests.support.receiver import Connection, answering
 from tests.support.table import rows, until, value
 from tests.system.receivers.hostile import Receivers
-from tests.unit.http.receiver import Connection, answering
 
 DONE = b"HTTP/1.1 200 OK\r\n"
 NO_BODY = b"Content-Length: 0\r\n\r\n"

@@ -1,7 +1,7 @@
 """Receivers that do not accept the connection, or do not respond."""
 
+from tests.support.receiver import OK, Connection, answering, keep_answering
 from tests.system.receivers.hostile import Receivers, never
-from tests.unit.http.receiver import OK, Connection, answering, keep_answering
 
 
 async def test_a_receiver_that_never_responds_delays_nobody(receivers: Receivers) -> None:

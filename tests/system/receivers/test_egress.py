@@ -14,8 +14,8 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
+from tests.support.receiver import HEADERS, Connection, keep_answering
 from tests.system.receivers.hosts import has_ipv6, one_port, port_of, serving
-from tests.unit.http.receiver import HEADERS, Connection, keep_answering
 
 # Notations of the loopback address, or of one that embeds it. The operating system's own connect understands the
 # first ones, so each of them could be used to reach it.

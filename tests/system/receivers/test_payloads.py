@@ -8,9 +8,9 @@ from typing import Unpack
 
 import pytest
 
+from tests.support.receiver import OK, Connection
 from tests.support.replica import SECRET
 from tests.system.receivers.hostile import Receivers, Row
-from tests.unit.http.receiver import OK, Connection
 
 JSON = {
     "emoji": '{"mood": "\U0001f984 \U0001f468\u200d\U0001f469\u200d\U0001f467"}',

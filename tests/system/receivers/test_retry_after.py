@@ -6,9 +6,9 @@ from email.utils import format_datetime
 
 import pytest
 
+from tests.support.receiver import OK, Connection, Handler, answering
 from tests.support.table import rows, until, value
 from tests.system.receivers.hostile import Receivers
-from tests.unit.http.receiver import OK, Connection, Handler, answering
 
 NO_BODY = b"Content-Length: 0\r\n\r\n"
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.receiver import Connection, Handler, keep_answering
 from tests.system.receivers.hostile import Hostile, Receivers
-from tests.unit.http.receiver import Connection, Handler, keep_answering
 from tests.unit.http.test_tls import Authority
 
 

@@ -10,11 +10,11 @@ import pytest
 
 from relay.http.tls_context import why_slow
 from tests.conftest import Connection
+from tests.support import receiver as raw
 from tests.support.endpoints import KEY, SECTION
 from tests.support.ports import free_port
 from tests.support.replica import Installation, Replica
 from tests.support.table import value
-from tests.unit.http import receiver as raw
 from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import Authority
 

@@ -13,10 +13,9 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.conftest import Connection
 from tests.support.ports import free_port
-from tests.support.receiver import Arrival, Receiver, accept, status
+from tests.support.receiver import Arrival, Receiver, accept, keep_answering, receiving, status
 from tests.support.replica import SECRET, Installation, Replica
 from tests.support.table import counts, rows, until, value
-from tests.unit.http.receiver import keep_answering, receiving
 from tests.unit.http.test_tls import Authority
 
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"

@@ -8,7 +8,7 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
-from tests.unit.http.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
+from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
 
 
 async def answer(sender: Sender, *segments: bytes) -> Answer:

@@ -20,7 +20,7 @@ from relay.http.sender import Sender
 from relay.http.shortage import raise_if_no_port, shortage
 from relay.model.delivery import Answer
 from relay.model.destination import OAuth2
-from tests.unit.http.receiver import HEADERS, keep_answering, receiving
+from tests.support.receiver import HEADERS, keep_answering, receiving
 from tests.unit.http.test_names import Names, names, send
 
 __all__ = ["names"]

@@ -13,7 +13,7 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Tls
-from tests.unit.http.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
 from tests.unit.http.test_tls import Authority
 
 

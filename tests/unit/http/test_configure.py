@@ -11,7 +11,7 @@ from relay.errors import ConfigError
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination, Tls
-from tests.unit.http.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 from tests.unit.http.test_tls import Authority
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
-from tests.unit.http.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 
 
 async def send(sender: Sender, receiver: Receiver, **settings: object) -> Result:

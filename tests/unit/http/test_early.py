@@ -1,18 +1,15 @@
 """Receivers that respond before they have read the request, and then reset the connection: the response counts."""
 
-import contextlib
 import socket
-import ssl
 import struct
 import threading
-from collections.abc import Callable, Iterator
 
 import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Destination, Tls
-from tests.unit.http.receiver import HEADERS, OK
+from tests.support.receiver import HEADERS, OK, blocking
 from tests.unit.http.test_tls import Authority
 
 TIMES = 50  # without the fix, half of the responses were lost, and nearly all of them with TLS
@@ -22,33 +19,6 @@ LONG = bytes(2**20)
 @pytest.fixture
 def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
     return Authority(tmp_path_factory.mktemp("authority"))
-
-
-@contextlib.contextmanager
-def serving(converse: Callable[[socket.socket], None], secure: ssl.SSLContext | None = None) -> Iterator[int]:
-    """The port of a server in a thread. It passes one connection after the other to `converse`, and then closes it."""
-
-    def serve() -> None:
-        while True:
-            try:
-                accepted, _ = listener.accept()
-            except OSError:
-                return
-            with contextlib.suppress(OSError):
-                # Otherwise the kernel delays the response until an acknowledgement arrives, which never does.
-                accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                with secure.wrap_socket(accepted, server_side=True) if secure else accepted as connection:
-                    converse(connection)
-
-    listener = socket.create_server(("127.0.0.1", 0))
-    thread = threading.Thread(target=serve)
-    thread.start()
-    try:
-        yield listener.getsockname()[1]
-    finally:
-        listener.shutdown(socket.SHUT_RDWR)
-        listener.close()
-        thread.join(10)
 
 
 def head(connection: socket.socket) -> None:
@@ -65,7 +35,7 @@ def refuse(connection: socket.socket) -> None:
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
 async def test_a_response_followed_by_a_reset_counts(sender: Sender, authority: Authority, *, secured: bool) -> None:
-    with serving(refuse, authority.server("localhost") if secured else None) as port:
+    with blocking(refuse, authority.server("localhost") if secured else None) as port:
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("early", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         results = [await sender.send(destination, HEADERS, LONG) for _ in range(TIMES)]
@@ -89,7 +59,7 @@ async def test_data_received_before_a_request_is_not_its_response(
             connection.close()
             second.set()
 
-    with serving(respond_twice, authority.server("localhost") if secured else None) as port:
+    with blocking(respond_twice, authority.server("localhost") if secured else None) as port:
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("idle", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)

@@ -4,7 +4,7 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
-from tests.unit.http.receiver import HEADERS, keep_answering, receiving
+from tests.support.receiver import HEADERS, keep_answering, receiving
 
 
 @pytest.mark.parametrize(

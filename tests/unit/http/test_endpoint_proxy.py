@@ -18,8 +18,7 @@ from relay.rules.connection_budget import extra_sockets
 from tests.support import names as resolving
 from tests.support.connect_proxy import OUTAGES, PASSWORD, ConnectProxy
 from tests.support.ports import free_port
-from tests.support.receiver import Receiver
-from tests.unit.http.receiver import HEADERS, OK, answering, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Receiver, answering, keep_answering, receiving
 
 # No test asks a name server.
 names = resolving.names

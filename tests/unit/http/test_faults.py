@@ -9,7 +9,7 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, Fault
 from tests.support.ports import free_port
-from tests.unit.http.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving
+from tests.support.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving
 
 
 async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> Fault:
@@ -164,7 +164,7 @@ async def test_a_response_that_is_not_http_is_a_protocol_fault(sender: Sender, s
 
 
 async def test_a_closed_port_is_a_connect_fault(sender: Sender) -> None:
-    receiver = Receiver(free_port())
+    receiver = Receiver(port=free_port())
     assert await sender.send(receiver.destination(), HEADERS, b"{}") == Fault(
         ErrorClass.CONNECT, f"cannot connect to 127.0.0.1:{receiver.port}: Connection refused"
     )

@@ -4,7 +4,7 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
-from tests.unit.http.receiver import HEADERS, OK, Connection, Handler, receiving
+from tests.support.receiver import HEADERS, OK, Connection, Handler, receiving
 
 
 def repeating(answer: bytes) -> Handler:

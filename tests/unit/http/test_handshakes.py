@@ -23,7 +23,7 @@ from relay.pipeline.deliver import Deliverer
 from relay.rules import handshake_pace
 from relay.rules.handshake_pace import MOST_IN_A_TURN
 from tests.integration.telemetry.traces.test_sampling import job
-from tests.unit.http.receiver import HEADERS, Connection, Handler, keep_answering, receiving
+from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
 from tests.unit.http.test_tls import Authority
 
 LAST = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"

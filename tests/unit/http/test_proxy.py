@@ -10,7 +10,7 @@ import trustme
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Tls
-from tests.unit.http.receiver import HEADERS, OK, Connection, answering, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Connection, answering, keep_answering, receiving
 
 CREDENTIALS = base64.b64encode(b"user:hunter2")
 

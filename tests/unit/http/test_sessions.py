@@ -15,7 +15,7 @@ from relay.http import sessions
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Tls
-from tests.unit.http.receiver import HEADERS, Connection, Receiver, receiving
+from tests.support.receiver import HEADERS, Connection, Receiver, receiving
 from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import VERSIONS, Authority, client_wanted, send
 

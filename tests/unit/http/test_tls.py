@@ -17,7 +17,7 @@ from relay.http.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
-from tests.unit.http.receiver import HEADERS, Connection, Receiver, keep_answering, receiving
+from tests.support.receiver import HEADERS, Connection, Receiver, blocking, keep_answering, receiving
 
 YESTERDAY = dt.datetime.now(dt.UTC) - dt.timedelta(days=1)
 
@@ -131,10 +131,9 @@ async def test_a_reset_during_the_handshake_is_a_tls_fault(sender: Sender, autho
 @contextlib.asynccontextmanager
 async def refusing(context: ssl.SSLContext) -> AsyncIterator[Receiver]:
     """A server whose handshake fails and that sends the reason. Asyncio's servers reset the connection instead."""
-    listener = socket.create_server(("127.0.0.1", 0))
+    ended = threading.Event()
 
-    def serve() -> None:
-        connection, _ = listener.accept()
+    def shake_hands(connection: socket.socket) -> None:
         with context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False) as secure:
             with contextlib.suppress(ssl.SSLError):
                 secure.do_handshake()
@@ -142,15 +141,11 @@ async def refusing(context: ssl.SSLContext) -> AsyncIterator[Receiver]:
                 secure.recv(1)  # closing a socket with unread data resets the connection, and the reason is lost
             while socket.socket.recv(secure, 4096):
                 pass
+        ended.set()
 
-    thread = threading.Thread(target=serve)
-    thread.start()
-    try:
-        yield Receiver(listener.getsockname()[1])
-    finally:
-        await asyncio.to_thread(thread.join, 10)
-        listener.close()
-    assert not thread.is_alive(), "the sender has not closed the connection"
+    with blocking(shake_hands) as port:
+        yield Receiver(port=port)
+        assert await asyncio.to_thread(ended.wait, 10), "the sender has not closed the connection"
 
 
 async def refused(sender: Sender, server: ssl.SSLContext, tls: Tls) -> str:

@@ -8,7 +8,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import AttemptResult, Settlement
 from relay.pipeline.deliver import Deliverer
 from tests.integration.telemetry.traces.test_sampling import job
-from tests.unit.http.receiver import answering, receiving
+from tests.support.receiver import answering, receiving
 
 
 async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:

@@ -1,15 +1,13 @@
 """A replica logs no secrets, even if they are everywhere and receivers echo them."""
 
-import asyncio
 import json
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 from aiohttp import web
 from psycopg.conninfo import make_conninfo
 
 from tests.conftest import Connection
-from tests.support.receiver import Arrival, Receiver
+from tests.support.receiver import Arrival, Receiver, receiving
+from tests.support.receiver import Connection as RawConnection
 from tests.support.replica import SECRET, Installation
 
 # None of these may be logged. Receivers also have tokens in the path of a URL.
@@ -55,18 +53,9 @@ async def worst(arrival: Arrival) -> web.StreamResponse:
             return web.Response(status=500, reason=SECRETS["reason"], headers=headers, body=arrival.body)
 
 
-@asynccontextmanager
-async def parrot() -> AsyncIterator[int]:
-    """The port of a server that is not HTTP and echoes every byte."""
-
-    async def repeat(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(await reader.read(65536))
-        await writer.drain()
-        writer.close()
-
-    server = await asyncio.start_server(repeat, "127.0.0.1", 0)
-    async with server:
-        yield server.sockets[0].getsockname()[1]
+async def repeat(connection: RawConnection) -> None:
+    """Is not HTTP, and echoes every byte."""
+    await connection.write(await connection.reader.read(65536))
 
 
 async def test_a_replica_logs_no_secrets_and_no_payloads(
@@ -74,7 +63,7 @@ async def test_a_replica_logs_no_secrets_and_no_payloads(
 ) -> None:
     receiver.answer = worst
     end = f"{SECRETS['path']}?token={SECRETS['query']}"
-    async with parrot() as parrot_port:
+    async with receiving(repeat) as parrot:
         urls = {
             "echo": receiver.url(f"/echo/{end}"),
             "moved": receiver.url(f"/moved/{end}"),
@@ -82,7 +71,7 @@ async def test_a_replica_logs_no_secrets_and_no_payloads(
             "refused": f"http://127.0.0.1:1/{end}",
             "plain": receiver.url(f"/{end}").replace("http:", "https:"),
             "nowhere": f"https://nowhere.invalid/{end}",
-            "parrot": f"http://127.0.0.1:{parrot_port}/{end}",
+            "parrot": parrot.url(f"/{end}"),
         }
         destination = {"headers": {"Authorization": {"env": "TOKEN"}}, "retry": {"max_attempts": 2, "base_s": 0.01}}
         untraced.configure({name: {"url": url, **destination} for name, url in urls.items()})
