@@ -8,13 +8,12 @@ a POST to a path that begins with /close, the client has to close the connection
 import argparse
 import asyncio
 import contextlib
-import itertools
 import json
 import resource
 import ssl
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 from tests.support.tls import Served, key_shares, served, server_context
@@ -70,11 +69,11 @@ def header(head: bytes, name: bytes) -> bytes:
     return head[start + len(name) + 3 : head.index(b"\r\n", start + 2)].strip() if start >= 0 else b""
 
 
-def parts(request: bytes) -> tuple[bytes, Iterator[tuple[bytes, bytes, bytes]], bytes]:
-    """The first line, each header as name, separator and value, and the body. No library hides what was in them."""
+def parts(request: bytes) -> tuple[bytes, list[tuple[str, str]], bytes]:
+    """The first line, the headers in order, and the body. Split by hand, so that no library hides what was in them."""
     head, _, body = request.partition(b"\r\n\r\n")
     first, *lines = head.split(b"\r\n")
-    return first, map(bytes.partition, lines, itertools.repeat(b": ")), body
+    return first, [(name, value) for name, _, value in (line.decode("latin-1").partition(": ") for line in lines)], body
 
 
 @contextlib.asynccontextmanager

@@ -94,8 +94,7 @@ def recording(requests: list[Request]) -> Take:
     """Adds each request to `requests`, and answers 204."""
 
     def take(sink: Sink, _head: bytes, request: bytes) -> None:
-        first, headers, body = parts(request)
-        requests.append((first, [(name.decode("latin-1"), text.decode("latin-1")) for name, _, text in headers], body))
+        requests.append(parts(request))
         sink.transport.write(ANSWER)
 
     return take

@@ -8,9 +8,10 @@ from dataclasses import dataclass, field
 
 from tests.bench.tls import Chain
 from tests.stress.tenants.ledger import Ledger
-from tests.support.sink import ANSWER, LAST_ANSWER, Sink, listening, parts
+from tests.support.sink import ANSWER, LAST_ANSWER, Sink, header, listening
 
 _ORIGINS = 16
+_SIGNING = (b"webhook-id", b"webhook-timestamp", b"webhook-signature")
 
 
 @dataclass
@@ -30,11 +31,11 @@ class Receivers:
     destinations: dict[str, dict[str, object]] = field(default_factory=dict)
     closes: bool = False
 
-    def take(self, sink: Sink, _head: bytes, request: bytes) -> None:
+    def take(self, sink: Sink, head: bytes, request: bytes) -> None:
         """Records and answers a request."""
-        first, headers, body = parts(request)
-        by_name = {name.lower(): value for name, _, value in headers}
-        self.ledger.record(first.split()[1].decode(), by_name, body, sink.at_s)
+        sent, body = request[: len(head)], request[len(head) :]  # a signature does not survive lower case
+        headers = {name: header(sent, name) for name in _SIGNING}
+        self.ledger.record(sent.split(b" ", 2)[1].decode(), headers, body, sink.at_s)
         sink.transport.write(LAST_ANSWER if self.closes else ANSWER)
 
 

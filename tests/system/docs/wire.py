@@ -52,6 +52,6 @@ async def deliver(job: Job, destination: Destination) -> Arrived:
         ended = await Deliverer(sender.send, random.Random(1)).deliver(job, replace(destination, url=url))
         assert ended.settlement.status == "done", ended
     [(line, headers, body)] = map(parts, requests)
-    pairs = [(name.decode("ascii"), value.decode("ascii")) for name, _, value in headers]
-    assert dict(pairs)["Content-Length"] == str(len(body))
-    return Arrived(line.decode("ascii"), pairs, body)
+    assert all((name + value).isascii() for name, value in headers)
+    assert dict(headers)["Content-Length"] == str(len(body))
+    return Arrived(line.decode("ascii"), headers, body)
