@@ -32,10 +32,10 @@ class Stage:
 
     async def serve(self, connection: Connection) -> None:
         """One connection."""
-        # Otherwise the kernel holds a piece back, and it arrives during the next request.
-        connection.writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.open += 1
         try:
+            # Otherwise the kernel holds a piece back, and it arrives during the next request.
+            connection.writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while True:
                 head, _ = await connection.request()
                 path = head.split(b" ", 2)[1]
@@ -82,6 +82,8 @@ def opened() -> Iterator[Check]:
             assert isinstance(result, Answer), result
             assert (result.status, result.body) == (200, path.encode())
             assert stage.open <= 2
+            # A long run must not keep every connection.
+            receiver.connections = [each for each in receiver.connections if not each.writer.is_closing()]
 
         @given(noise(), st.integers(0, 8), st.sampled_from(["close", "close", "close", "reset", "stay"]))
         def check(text: bytes, cuts: int, end: End) -> None:
