@@ -1,5 +1,7 @@
 """`relay status` counts the jobs of a known table."""
 
+import time
+
 import pytest
 
 from relay import __version__
@@ -265,6 +267,7 @@ async def test_with_a_thousand_destinations_each_count_reaches_20(relay: Relay, 
 
 async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, connection: Connection) -> None:
     """The newest 2,000 finished jobs of two destinations span half a minute, over which the rate is measured."""
+    began_s = time.monotonic()
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
         "SELECT CASE n % 2 WHEN 0 THEN 'billing' ELSE 'search' END, 'a', '{}', 'done', "
@@ -273,7 +276,7 @@ async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, 
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing'), ('search')")
     # 1,000 jobs of each in that half minute, and in the time since the insert.
     for each in (await relay("status", "--json")).json["destinations"]:
-        assert 1_000 / 45 < each["done_per_s"] <= 1_000 / 29
+        assert 1_000 / (30 + time.monotonic() - began_s) < each["done_per_s"] <= 1_000 / 29
 
 
 async def test_the_reader_role_may_see_the_status(relay: Relay, connection: Connection, database: str) -> None:

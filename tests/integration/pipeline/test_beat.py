@@ -74,11 +74,11 @@ async def test_only_what_is_not_normal_is_published(connections: Database, conne
     assert await one.beat.step() == BEAT_S
     state = "SELECT state FROM outbox.replica"
     assert await value(connection, state) == {}
+    now_epoch_s = time.time()
     one.fail("mail")
     one.fail("shop", retry_after_s=60)
     await one.beat.step()
     published = await value(connection, state)
-    now_epoch_s = time.time()
     error = published["mail"].pop("error")
     assert published["mail"] == {}
     assert error.pop("at") == pytest.approx(now_epoch_s, abs=5)
@@ -111,11 +111,12 @@ async def test_replicas_do_not_prolong_a_wait_in_turn(connections: Database) -> 
     one.fail("shop", retry_after_s=60)
     await one.beat.step()
     await two.beat.step()
-    ends_s = time.monotonic() + one.waits_s()["shop"]
+    flow, now_s = one.queues["shop"].flow, time.monotonic()
+    wait_s = flow.wait_s(now_s)
     for _ in range(5):
         await one.beat.step()
         await two.beat.step()
-    assert time.monotonic() + one.waits_s()["shop"] == pytest.approx(ends_s, abs=1e-3)
+    assert flow.wait_s(now_s) == pytest.approx(wait_s, abs=1e-3)
 
 
 async def test_resume_now_ends_the_waits_of_every_replica_once(connections: Database) -> None:

@@ -31,11 +31,11 @@ async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, con
     leases.add(jobs, since_s)
     await connection.execute("UPDATE outbox.job SET locked_until = locked_until - interval '30 s'")
     assert await leases.step() == LEASE_S / 3
-    in_memory = [leases.remaining_s(each) for each in jobs]
     in_table = await remaining_s(connection)
+    in_memory = [leases.remaining_s(each) for each in jobs]
     assert min(in_memory) > LEASE_S / 2
-    # In memory a lease never lasts longer; a second is added for the time between the two readings.
-    assert all(memory <= table + 1 for memory, table in zip(in_memory, in_table, strict=True))
+    # In memory a lease never lasts longer. It is read last, so the time between the readings only shortens it.
+    assert all(memory <= table for memory, table in zip(in_memory, in_table, strict=True))
 
 
 async def test_a_lease_taken_by_another_replica_is_logged_once(
@@ -98,8 +98,9 @@ async def test_a_locked_row_is_no_lost_lease(
         await leases.step()
     assert records(caplog) == []
     assert 0 < leases.remaining_s(jobs[0]) <= LEASE_S - 1
+    began_s = time.monotonic()
     await leases.step()
-    assert leases.remaining_s(jobs[0]) > LEASE_S - 1
+    assert leases.remaining_s(jobs[0]) >= LEASE_S - (time.monotonic() - began_s)
 
 
 async def test_a_job_settled_during_its_renewal_is_not_reported_lost(

@@ -32,9 +32,12 @@ async def test_the_job_that_has_been_due_longest_counts(connection: Connection, 
     await due(connection, "shop", -60)
     assert await value(connection, WAIT) == 0
     await due(connection, "shop", 10)
+    before = await value(connection, "SELECT now()")
     await due(connection, "mail", 40, priority=3)
     await due(connection, "mail", 20)
-    assert 40 <= await value(viewer, WAIT) < 45
+    wait_s = await value(viewer, WAIT)
+    passed = await value(connection, "SELECT now() - %s", before)
+    assert 40 <= wait_s < 41 + passed.total_seconds()
 
 
 @pytest.mark.parametrize(
