@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import random
 import time
 from collections.abc import Callable, Sequence
@@ -92,7 +93,11 @@ async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
     assert logged(caplog) == [("job_reclaimed", logging.WARNING)]
 
 
-async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(store: Store, jobs: Jobs) -> None:
+# The limit is earlier than the next regular sweep, after 10 s.
+@pytest.mark.parametrize("within_s", [math.inf, pytest.param(0.8 * SWEEP_S, marks=pytest.mark.timed)])
+async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(
+    store: Store, jobs: Jobs, within_s: float
+) -> None:
     [job] = await expired(store, jobs, "a")
     harness = Harness(store, "a")
     began_s = time.monotonic()
@@ -102,8 +107,7 @@ async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(store: St
     harness.when_reclaimed = loop.stop
     await loop.run()
     assert harness.reclaimed == [job.id]
-    # Earlier than the next regular sweep, after 10 s.
-    assert 2.0 <= time.monotonic() - began_s < 0.8 * SWEEP_S
+    assert 2.0 <= time.monotonic() - began_s < within_s
 
 
 @pytest.mark.usefixtures("at_the_second_step")

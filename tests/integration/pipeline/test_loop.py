@@ -52,6 +52,16 @@ async def test_an_unreachable_database_is_logged_once(caplog: pytest.LogCaptureF
     assert logged(caplog) == ["database_away", "database_back"]
 
 
+async def test_the_loop_chooses_longer_pauses_while_the_database_is_unreachable() -> None:
+    async def step() -> float:
+        raise psycopg.OperationalError("unreachable")
+
+    loop = Loop("test", step, random.Random(1))
+    pauses_s = [await loop._try_step() for _ in range(4)]
+    assert sum(pauses_s[2:]) > sum(pauses_s[:2]) > 0
+
+
+@pytest.mark.timed
 async def test_pauses_grow_while_the_database_is_unreachable() -> None:
     outage: list[float | BaseException] = [psycopg.OperationalError("unreachable") for _ in range(5)]
     began = await run([*outage, 0])

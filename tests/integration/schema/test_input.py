@@ -102,9 +102,10 @@ async def test_the_same_constraint_refuses_invalid_input_in_fan_out(
     assert await rows(connection, "SELECT id FROM outbox.job") == []
 
 
-async def test_a_very_long_topic_is_refused_quickly(connection: Connection, producer: Connection) -> None:
+@pytest.mark.parametrize("within", ["60s", pytest.param("5s", marks=pytest.mark.timed)])
+async def test_a_very_long_topic_is_refused_quickly(connection: Connection, producer: Connection, within: str) -> None:
     await subscribe(connection, "shop", "order.*")
-    await producer.execute("SET statement_timeout = '5s'")
+    await producer.execute("SELECT set_config('statement_timeout', %s, false)", [within])
     with pytest.raises(errors.CheckViolation) as refused:
         await insert(producer, destination=None, topic="x" * 100_000)
     assert refused.value.diag.constraint_name == "job_topic_is_dotted_words"

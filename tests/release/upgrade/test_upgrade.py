@@ -37,18 +37,18 @@ INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) V
 class Producers:
     """Business transactions that stay open for up to 150 ms after their INSERT, so that they always overlap."""
 
-    def __init__(self, dsn, topics):
+    def __init__(self, dsn, topics, lock_timeout):
         self.committed = []
         self.warnings = []
         self.stopping = False
-        self._dsn, self._topics = dsn, topics
+        self._dsn, self._topics, self._lock_timeout = dsn, topics, lock_timeout
 
     async def produce(self, name):
         rng = random.Random(name)
         async with connected(self._dsn) as connection:
             connection.add_notice_handler(lambda notice: self.warnings.append(notice.message_primary))
-            # The server fails an INSERT that waits a second for a lock, however slow the test's own process is.
-            await connection.execute("SET ROLE outbox_producer; SET lock_timeout = '1s'")
+            # The server fails an INSERT that waits so long for a lock, however slow the test's own process is.
+            await connection.execute(f"SET ROLE outbox_producer; SET lock_timeout = '{self._lock_timeout}'")
             while not self.stopping:
                 key = f"{name}-{len(self.committed)}"
                 async with connection.transaction():
@@ -79,10 +79,11 @@ async def with_another_tool(dsn, schema):
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
 @pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])
 @pytest.mark.parametrize(("commit", "schema"), OLDER.items())
 async def test_a_release_is_migrated_under_load(
-    sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade
+    sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout
 ):
     old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database)
     old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
@@ -101,7 +102,7 @@ async def test_a_release_is_migrated_under_load(
 
         assert (await old.command("sync")).code == 0
         replicas = await old.start_two()
-        producers = Producers(new_database, TOPICS.get(schema, ["order.paid"]))
+        producers = Producers(new_database, TOPICS.get(schema, ["order.paid"]), lock_timeout)
         async with asyncio.TaskGroup() as group:
             for name in range(3):
                 group.create_task(producers.produce(name))

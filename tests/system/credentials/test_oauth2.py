@@ -143,6 +143,21 @@ async def test_the_next_request_asks_a_failed_provider_again(oauth: Setting) -> 
     assert found == ["status 502", DELIVERED, "status 502", DELIVERED]
 
 
+async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_together(oauth: Setting) -> None:
+    async def late_token(arrival: Arrival) -> web.StreamResponse:
+        await asyncio.sleep(0.5)
+        return await oauth.provider.answer(arrival)
+
+    async def late_response(_: Arrival) -> web.StreamResponse:
+        await asyncio.sleep(2.9)
+        return web.Response()
+
+    oauth.identity.answer, oauth.receiver.answer = late_token, late_response
+    result = await oauth.send(deadline_s=3)
+    assert result == Fault(ErrorClass.DEADLINE, "timed out after 3 s while waiting for the response")
+
+
+@pytest.mark.timed
 async def test_fetching_and_sending_share_one_deadline(oauth: Setting) -> None:
     never = asyncio.Event()
 

@@ -127,8 +127,9 @@ class Frozen(Proxy):
             await super()._connected(reader, writer)
 
 
+@pytest.mark.parametrize("timed", [False, pytest.param(True, marks=pytest.mark.timed)], ids=["untimed", "timed"])
 async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_within_the_grace_period(
-    installation: Installation, receiver: Receiver, postgres: Postgres, database: str, connection: Connection
+    installation: Installation, receiver: Receiver, postgres: Postgres, database: str, connection: Connection, timed
 ) -> None:
     # The least grace period for this drain.
     grace = {"drain_s": 6.1, "termination_grace_s": 16.1}
@@ -151,7 +152,8 @@ async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_with
         await receiver.wait_for(1)
         since_s = time.monotonic()
         assert await replica.stop() == 0
-        assert time.monotonic() - since_s < grace["termination_grace_s"]
+        if timed:
+            assert time.monotonic() - since_s < grace["termination_grace_s"]
     assert collector.named("deliver shop")
     # The fixture takes this event for a bug.
     replica.events.remove(await replica.event("outcomes_not_written"))

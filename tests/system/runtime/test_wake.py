@@ -20,6 +20,24 @@ INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'sho
 
 
 @pytest.mark.skipif(POOLER == "poll", reason="a pooler in transaction mode swallows NOTIFY")
+async def test_a_notify_makes_an_idle_replica_claim(
+    installation: Installation, connection: Connection, receiver: Receiver, database: str
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, replica={"poll_s": 600}, retention=QUIET)
+    await installation.start()
+    await until(connection, IDLE)
+    await until(connection, SILENT_FOR, 0.8)
+    # There is no job, so no poll causes a claim. The lock lets polls pass, and makes a claim wait where it is seen.
+    async with await psycopg.AsyncConnection.connect(database) as locker:
+        await locker.execute("LOCK TABLE outbox.job IN SHARE MODE")
+        await connection.execute("NOTIFY outbox, 'shop'")
+        await until(
+            connection, "SELECT count(*) > 0 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
+        )
+
+
+@pytest.mark.timed
+@pytest.mark.skipif(POOLER == "poll", reason="a pooler in transaction mode swallows NOTIFY")
 async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:

@@ -1,6 +1,8 @@
 """Destinations: what they inherit, how they are resolved, and warnings about them."""
 
 import re
+from collections.abc import Callable
+from functools import partial
 from itertools import permutations
 from typing import Any
 
@@ -16,6 +18,7 @@ from relay.config.resolve import file_digest
 from relay.config.warnings import overlaps
 from relay.model import destination as model
 from tests.integration.telemetry.metrics.test_cost import cpu_us
+from tests.support.calls import calls
 from tests.unit.config.conftest import Load, Refused
 
 
@@ -197,17 +200,18 @@ def test_every_overlapping_destination_is_named(subscriptions: list[list[str]]) 
     assert set(re.findall(r"destinations\.(\w+)", said)) == meeting
 
 
-def test_the_cost_of_warnings_grows_linearly() -> None:
-    def us(number: int) -> float:
+@pytest.mark.parametrize("cost", [calls, pytest.param(partial(cpu_us, rounds=2), marks=pytest.mark.timed, id="time")])
+def test_the_cost_of_warnings_grows_linearly(cost: Callable[..., float]) -> None:
+    def cost_of(number: int) -> float:
         destinations = {
             f"d-{n}": DestinationSettings.model_validate(
                 {"url": f"https://x.example/{n}", "topics": ["order.paid", "a.*"]}
             )
             for n in range(number)
         }
-        return cpu_us(lambda: next(overlaps(destinations)), 2)
+        return cost(lambda: next(overlaps(destinations)))
 
-    assert us(2_000) < 20 * us(200)
+    assert cost_of(2_000) < 20 * cost_of(200)
 
 
 def test_a_configuration_without_destinations_causes_a_warning(loaded: Load) -> None:

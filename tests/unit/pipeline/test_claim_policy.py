@@ -12,6 +12,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.notification import Command
 from relay.pipeline.claim.plan import LongClaim, ShortClaim
+from tests.support.calls import calls
 from tests.unit.pipeline.policy import MAIL, MIB, SHOP, Surroundings
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -240,6 +241,16 @@ def test_destinations_with_a_limit_of_the_fleet_get_a_claim_of_their_own() -> No
     assert [(names(each), each.totals) for each in claims] == [(["mail"], {}), (["shop"], {"shop": 2})]
 
 
+def test_resting_destinations_add_no_call_to_a_step() -> None:
+    def step_calls(number: int) -> int:
+        policy = resting(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
+        assert (list(policy.due_claims()), policy.next_claim_in_s()) == ([], math.inf)
+        return calls(lambda: (list(policy.due_claims()), policy.next_claim_in_s()))
+
+    assert step_calls(2_000) < 2 * step_calls(10)
+
+
+@pytest.mark.timed
 def test_resting_destinations_cost_a_step_nothing() -> None:
     def step_s(number: int) -> float:
         policy = resting(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy

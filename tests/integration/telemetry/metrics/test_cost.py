@@ -1,15 +1,17 @@
-"""The CPU time that counting takes for each delivery. `pytest -s` prints the microseconds."""
+"""The calls and the CPU time that counting takes for each delivery. `pytest -s` prints the microseconds."""
 
 import statistics
 import time
 from collections.abc import Callable
 
+import pytest
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 
 from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.telemetry.tally import Tally
+from tests.support.calls import calls
 
 BATCH, ROUNDS = 50, 200
 
@@ -25,8 +27,8 @@ def cpu_us(work: Callable[[], object], rounds: int) -> float:
     return statistics.median(tries)
 
 
-def test_counting_a_delivery_is_faster_than_one_instrument_call() -> None:
-    tally = Tally(["shop"])
+def counting(tally: Tally) -> Callable[[], None]:
+    """Returns a function that counts the claim, the attempts and the settle of a batch."""
     jobs = [Job(n, "shop", "t", None, "k", "", b"", {}, 1, 1) for n in range(BATCH)]
     batch = [Settlement(job, "done", duration_s=0.01) for job in jobs]
     settled = Settled(frozenset(job.token for job in jobs), [], [])
@@ -38,9 +40,26 @@ def test_counting_a_delivery_is_faster_than_one_instrument_call() -> None:
             tally.ended(settlement)
         tally.settle(batch, settled, now_s)
 
+    return deliver
+
+
+def recording() -> Callable[[], None]:
+    """Returns a function that records one value in a histogram of OpenTelemetry."""
     histogram = MeterProvider([InMemoryMetricReader()]).get_meter("test").create_histogram("test")
-    ours_us = cpu_us(deliver, ROUNDS) / BATCH
-    theirs_us = cpu_us(lambda: histogram.record(0.01, {"destination": "shop"}), 20 * ROUNDS)
+    return lambda: histogram.record(0.01, {"destination": "shop"})
+
+
+def test_counting_a_delivery_makes_fewer_calls_than_one_instrument_call() -> None:
+    tally = Tally(["shop"])
+    assert calls(counting(tally)) / BATCH < calls(recording())
+    assert tally.of["shop"].delivered == tally.of["shop"].claimed > 0
+
+
+@pytest.mark.timed
+def test_counting_a_delivery_is_faster_than_one_instrument_call() -> None:
+    tally = Tally(["shop"])
+    ours_us = cpu_us(counting(tally), ROUNDS) / BATCH
+    theirs_us = cpu_us(recording(), 20 * ROUNDS)
     print(f"counting: {ours_us:.2f} µs a delivery; one OpenTelemetry histogram: {theirs_us:.2f} µs a call")  # noqa: T201
     assert tally.of["shop"].delivered == tally.of["shop"].claimed
     assert ours_us < theirs_us

@@ -9,6 +9,7 @@ from relay.telemetry.tally import Gauge
 from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
 from tests.integration.telemetry.metrics.scrape import Scrape
 from tests.integration.telemetry.metrics.test_cost import cpu_us
+from tests.support.calls import calls
 
 NAMES = ("a", "b", "c")
 SAMPLE = [
@@ -80,6 +81,12 @@ def test_the_length_of_the_page_is_bounded() -> None:
     assert lines[0] == lines[1]
 
 
+def test_the_calls_for_the_page_grow_linearly() -> None:
+    few, all_of_them = (Series(many(number), 10_000) for number in (200, 2_000))
+    assert calls(lambda: prometheus.text(all_of_them)) < 12 * calls(lambda: prometheus.text(few))
+
+
+@pytest.mark.timed
 def test_the_cost_of_the_page_grows_linearly() -> None:
     few, all_of_them = (Series(many(number), 10_000) for number in (200, 2_000))
     few_us, many_us = cpu_us(lambda: prometheus.text(few), 2), cpu_us(lambda: prometheus.text(all_of_them), 2)
