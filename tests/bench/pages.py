@@ -13,7 +13,7 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.conftest import OPTIONS
 from tests.integration.database.backlog import fill
-from tests.integration.web.site import TOKENS, log_in, site
+from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.postgres import Postgres
 
 MOST = 20_000

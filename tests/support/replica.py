@@ -12,9 +12,10 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-import relay
 from relay.local.sandbox import Sandbox
 from tests.support.command import Forked, can_fork, read_pipe, run_relay
+from tests.support.configuration import merged, write
+from tests.support.program import Done, Program, environment_with
 
 SECRET = "whsec_" + "QUJD" * 8
 PATIENCE_S = 60.0
@@ -76,15 +77,6 @@ class Replica:
         return await self.ended()
 
 
-@dataclass(frozen=True)
-class Done:
-    """A finished command."""
-
-    code: int
-    output: str
-    error: str
-
-
 class Installation:
     """A configuration file, an environment without other settings, and the processes started with both.
 
@@ -100,12 +92,7 @@ class Installation:
         self.replicas: list[Replica] = []
         #: What the commands printed.
         self.said: list[str] = []
-        self.environment = {
-            **{name: value for name, value in os.environ.items() if not name.startswith(("RELAY_", "OTEL_"))},
-            "PYTHONPATH": str(Path(relay.__file__).parents[1]),
-            "RELAY_CONFIG": str(folder / "relay.yaml"),
-            "SECRET": SECRET,
-        }
+        self.environment = environment_with(RELAY_CONFIG=str(folder / "relay.yaml"), SECRET=SECRET)
         self._python = python
         self._sandbox = sandbox
         self._folder = folder
@@ -120,17 +107,11 @@ class Installation:
             "retention": {"sweep_s": 0.5},
             "defaults": {"deadline_s": 60, "retry": {"base_s": 0.05, "factor": 2, "cap_s": 1}},
         }
-        content: dict[str, object] = {
-            group: {**usual.get(group, {}), **groups.get(group, {})} for group in {*usual, *groups}
-        }
+        content = merged(usual, groups)
         content["destinations"] = {
             name: {"secrets": [{"env": "SECRET"}], **settings} for name, settings in destinations.items()
         }
-        # JSON is YAML too. The file is replaced in one step, so that a running replica never reads half of it.
-        file = Path(self.environment["RELAY_CONFIG"])
-        unfinished = file.with_suffix(".new")
-        unfinished.write_text(json.dumps(content))
-        unfinished.replace(file)
+        write(Path(self.environment["RELAY_CONFIG"]), content)
 
     async def command(self, *arguments: str) -> Done:
         """Runs a relay command until it ends."""
@@ -138,27 +119,12 @@ class Installation:
             if self._forks():
                 done = Done(*await run_relay(arguments, self.environment, Path.cwd()))
             else:
-                done = await self._fresh_command(*arguments)
+                done = await Program(self._sandbox, self.environment, python=self._python).run(*arguments)
         self.said += [done.output, done.error]
         return done
 
     def _forks(self) -> bool:
         return not self.fresh and self._python == sys.executable and can_fork(self.environment)
-
-    async def _fresh_command(self, *arguments: str) -> Done:
-        process = await asyncio.create_subprocess_exec(
-            self._python,
-            "-m",
-            "relay",
-            *arguments,
-            env=self.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-        )
-        output, error = await process.communicate()
-        assert process.returncode is not None
-        return Done(process.returncode, output.decode(), error.decode())
 
     async def start(self, name: str = "one") -> Replica:
         """Starts a replica and waits until it runs."""
@@ -185,7 +151,7 @@ class Installation:
                 both = output.fileno()
                 process = Forked(arguments, environment, self._sandbox.path, stdout=both, stderr=both)
         else:
-            process = self._sandbox.start((self._python, "-m", "relay", *arguments), log=log, env=environment)
+            process = Program(self._sandbox, environment, python=self._python).start(*arguments, log=log)
         stream = await read_pipe(end)
         replica = Replica(process)
         self._readers.append(asyncio.create_task(replica.read(stream)))

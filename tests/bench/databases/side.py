@@ -2,19 +2,17 @@
 
 import asyncio
 import contextlib
-import json
 import signal
 import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from psycopg import AsyncConnection, sql
+from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
@@ -23,7 +21,10 @@ from tests.bench.databases.plan import BEFORE, SLOTS
 from tests.bench.rig import ENVIRONMENT, NAME
 from tests.release.upgrade.checkout import installed
 from tests.stress.tenants.side import PATIENCE_S, peak_mib
+from tests.support.configuration import SINGLE, serving, write
+from tests.support.databases import connected, copy_of
 from tests.support.postgres import Postgres
+from tests.support.program import Program, ended
 
 #: A second destination, beside NAME.
 QUIET = "quiet"
@@ -35,27 +36,13 @@ SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND app
 """
 
 
-@dataclass(frozen=True)
-class Program:
-    """How `relay` is started."""
-
-    name: str
-    python: str
-    environment: Mapping[str, str]
-
-    @classmethod
-    def of(cls, *, before: bool) -> "Program":
-        """This tree, or the earlier release, which is installed if need be."""
-        if not before:
-            return cls("tree", sys.executable, ENVIRONMENT)
-        folder = installed(BEFORE)
-        own = {"PYTHONPATH": str(folder), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
-        return cls("before", str(folder / ".venv/bin/python"), {**ENVIRONMENT, **own})
-
-    def start(self, sandbox: Sandbox, file: Path, verb: str) -> subprocess.Popen[bytes]:
-        """Starts a command with the configuration in `file`. Its log is beside that file."""
-        argv = [self.python, "-m", "relay", "-c", str(file), verb]
-        return sandbox.start(argv, log=file.with_suffix(".log"), env=self.environment)
+def _release(sandbox: Sandbox, *, before: bool) -> Program:
+    """This tree, or the earlier release, which is installed if need be."""
+    if not before:
+        return Program(sandbox, ENVIRONMENT)
+    folder = installed(BEFORE)
+    own = {"PYTHONPATH": str(folder), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
+    return Program(sandbox, {**ENVIRONMENT, **own}, python=str(folder / ".venv/bin/python"))
 
 
 @dataclass
@@ -130,16 +117,19 @@ class Site:
 
         A single one is given as `database.dsn`. The replica reaches those in `ports` through that port.
         """
-        program, ledger = await asyncio.to_thread(Program.of, before=before), Ledger(named=databases > 1)
+        release, ledger = await asyncio.to_thread(_release, self.sandbox, before=before), Ledger(named=databases > 1)
+        template = "before" if before else "tree"
         async with contextlib.AsyncExitStack() as stack:
             connections, dsns = {}, {}
             for number in range(databases):
                 name, server = f"db{number}", self.servers[number % len(self.servers)]
-                dsn = await stack.enter_async_context(self._database(program, server))
-                connections[name] = await stack.enter_async_context(await AsyncConnection.connect(dsn, autocommit=True))
+                async with self._creating:
+                    await self._prepare(release, server, template)
+                    dsn = await stack.enter_async_context(copy_of(server, template, f"side_{next(_NUMBERS)}"))
+                connections[name] = await stack.enter_async_context(connected(dsn))
                 dsns[name] = make_conninfo(dsn, port=(ports or {}).get(name))
-            file = self._configure(dsns, await stack.enter_async_context(ledger.served()))
-            side = Side(connections, ledger, program.start(self.sandbox, file, "run"), file.with_suffix(".log"))
+            program = self._configured(release, dsns, await stack.enter_async_context(ledger.served()))
+            side = Side(connections, ledger, program.start("run"), program.log)
             stack.push_async_callback(self._end, side)
             for name in connections:
                 await side.commit(name)
@@ -150,45 +140,31 @@ class Site:
         if side.replica.poll() is None and len(side.connections) > 1:
             self.memory_mib = max(self.memory_mib, peak_mib(side.replica.pid))
         side.replica.kill()
-        await asyncio.to_thread(side.replica.wait)
-        self.sandbox.forget(side.replica)
+        await ended(self.sandbox, side.replica)
         ledger = side.ledger
         self.totals.update(
             delivered=ledger.arrived, lost=side.lost(), inversions=ledger.inversions, misnamed=ledger.misnamed
         )
         assert "_crashed" not in side.log.read_text(), side.log.read_text()[-2000:]
 
-    @contextlib.asynccontextmanager
-    async def _database(self, program: Program, server: Postgres) -> AsyncIterator[str]:
-        """A copy of a database that `program` has migrated and synced; its connection string."""
-        name = f"side_{next(_NUMBERS)}"
-        async with self._creating:
-            if (program.name, server.port) not in self._templates:
-                await self._prepare(program, await asyncio.to_thread(server.create_database, program.name))
-                self._templates.add((program.name, server.port))
-            dsn = await asyncio.to_thread(server.create_database, name, template=program.name)
-        yield dsn
-        # Otherwise autovacuum would work on it during later measurements.
-        async with await AsyncConnection.connect(server.dsn(), autocommit=True) as connection:
-            await connection.execute(sql.SQL("DROP DATABASE {} WITH (FORCE)").format(sql.Identifier(name)))
-
-    async def _prepare(self, program: Program, dsn: str) -> None:
-        file = self._configure({"": dsn}, "http://127.0.0.1/")  # neither command sends a request
+    async def _prepare(self, release: Program, server: Postgres, template: str) -> None:
+        """Creates a database that `release` has migrated and synced, once on each server."""
+        if (template, server.port) in self._templates:
+            return
+        dsn = await asyncio.to_thread(server.create_database, template)
+        program = self._configured(release, {SINGLE: dsn}, "http://127.0.0.1/")  # neither command sends a request
         for verb in ("migrate", "sync"):
-            process = program.start(self.sandbox, file, verb)
-            code = await asyncio.to_thread(process.wait)
-            self.sandbox.forget(process)
-            assert code == 0, file.with_suffix(".log").read_text()[-2000:]
+            await program.succeed(verb)
+        self._templates.add((template, server.port))
 
-    def _configure(self, dsns: Mapping[str, str], url: str) -> Path:
+    def _configured(self, release: Program, dsns: Mapping[str, str], url: str) -> Program:
         first, *others = dsns.values()
-        named = {"databases": {"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}}}
         destination = {"url": url, "secrets": [{"env": "BENCH_SECRET"}], "max_in_flight": SLOTS}
         settings = {
-            **(named if others else {"database": {"dsn": first}}),
+            **serving(dsns if others else {SINGLE: first}),
             "log": {"level": "warning"},
             "destinations": {NAME: destination, QUIET: destination},
         }
         file = self.sandbox.path / f"side_{next(_NUMBERS)}.yaml"
-        file.write_text(json.dumps(settings))
-        return file
+        write(file, settings)
+        return replace(release, file=file)

@@ -9,7 +9,7 @@ import subprocess
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import httpx
@@ -19,12 +19,13 @@ from psycopg.conninfo import make_conninfo
 from relay.local.sandbox import Sandbox
 from tests.bench.databases.ledger import Ledger
 from tests.bench.databases.plan import SLOTS
-from tests.bench.databases.side import Program
-from tests.bench.rig import NAME
+from tests.bench.rig import ENVIRONMENT, NAME
 from tests.bench.sleep.plan import POOL_SIZE, REPLICAS, SLEEP_AFTER_S, Plan
 from tests.bench.sleep.watch import Watch
+from tests.support.configuration import SINGLE, serving, write
 from tests.support.ports import free_port, listens
 from tests.support.postgres import Postgres
+from tests.support.program import Program, ended
 
 _TEMPLATE = "synced"
 _TOKEN = secrets.token_urlsafe()
@@ -120,12 +121,10 @@ class Site:
     async def prepare(self) -> None:
         """Creates a migrated and synced template, the replicas' roles, and the table that lists databases."""
         dsn = await asyncio.to_thread(self.server.create_database, _TEMPLATE)
-        file = self._configure(_TEMPLATE, "http://127.0.0.1/", database={"dsn": dsn})  # neither command sends a request
+        # Neither command sends a request.
+        program = self._configured(_TEMPLATE, "http://127.0.0.1/", **serving({SINGLE: dsn}))
         for verb in ("migrate", "sync"):
-            process = Program.of(before=False).start(self.sandbox, file, verb)
-            code = await asyncio.to_thread(process.wait)
-            self.sandbox.forget(process)
-            assert code == 0, file.with_suffix(".log").read_text()[-2000:]
+            await program.succeed(verb)
         async with await _connect(self.server) as connection:
             await connection.execute("CREATE TABLE listed (name text PRIMARY KEY)")
             await connection.execute("GRANT SELECT ON listed TO outbox_relay")
@@ -176,23 +175,19 @@ class Site:
             "query": "SELECT name, name AS dbname FROM listed",
         }
         sleep = {"sleep_after_s": SLEEP_AFTER_S, "visit_s": plan.visit_s, "max_awake": plan.max_awake}
-        file = self._configure(
+        program = self._configured(
             f"{name}_{databases}",
             url,
-            database={"pool_size": POOL_SIZE, **sleep},
-            databases={"listed": listed},
+            **serving({}, listed, pool_size=POOL_SIZE, **sleep),
             replica={"name": name},
             web={"port": port, "wake_token": {"env": "BENCH_WAKE_TOKEN"}},
         )
-        program = Program.of(before=False)
-        program = replace(program, environment={**program.environment, "BENCH_WAKE_TOKEN": _TOKEN})
-        return Replica(program.start(self.sandbox, file, "run"), port, file.with_suffix(".log"))
+        return Replica(program.start("run"), port, program.log)
 
     async def _end(self, fleet: Fleet) -> None:
         for name, replica in zip(REPLICAS, fleet.replicas, strict=True):
             replica.process.kill()
-            await asyncio.to_thread(replica.process.wait)
-            self.sandbox.forget(replica.process)
+            await ended(self.sandbox, replica.process)
             self.connections[name] = max(self.connections[name], fleet.watch.most[name])
             for line in replica.log.read_text().splitlines():
                 event = json.loads(line)["event"] if line.startswith("{") and line.endswith("}") else "(other lines)"
@@ -203,11 +198,11 @@ class Site:
         lost = fleet.expected - ledger.arrived
         self.totals.update(delivered=ledger.arrived, lost=lost, inversions=ledger.inversions, misnamed=ledger.misnamed)
 
-    def _configure(self, name: str, url: str, **groups: Mapping[str, object]) -> Path:
+    def _configured(self, name: str, url: str, **groups: Mapping[str, object]) -> Program:
         destination = {"url": url, "secrets": [{"env": "BENCH_SECRET"}], "max_in_flight": SLOTS}
         file = self.sandbox.path / f"{name}.yaml"
-        file.write_text(json.dumps({**groups, "log": {"level": "warning"}, "destinations": {NAME: destination}}))
-        return file
+        write(file, {**groups, "log": {"level": "warning"}, "destinations": {NAME: destination}})
+        return Program(self.sandbox, {**ENVIRONMENT, "BENCH_WAKE_TOKEN": _TOKEN}, file)
 
 
 async def _connect(server: Postgres, database: str = "postgres") -> AsyncConnection:

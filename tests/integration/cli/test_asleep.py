@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cli.conftest import Connection, Insert, Relay, Result, configure
-from tests.integration.cli.several import STAY_ALIVE, VISIT, Shards, _second, dbname, dsns, query, shards
+from tests.integration.cli.shards import STAY_ALIVE, VISIT, Shards, _second, dsns, query, shards
+from tests.support.databases import dbname
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

@@ -8,7 +8,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.config import load
 from tests.integration.cli.conftest import SECRETS, Relay
-from tests.integration.cli.several import Shards, _second, dsns, query, shards
+from tests.integration.cli.shards import Shards, _second, dsns, query, shards
 from tests.integration.schema.captured import Shop, one, shop, shop_dsn
 from tests.support.pages import inline_code, snippet, table, text
 

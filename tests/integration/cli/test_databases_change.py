@@ -3,7 +3,8 @@
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.integration.cli.several import AWAY, Shards, _second, dbname, dsns, query, shards, silent_server
+from tests.integration.cli.shards import AWAY, Shards, _second, dsns, query, shards
+from tests.support.databases import dbname, silent_server
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
@@ -42,8 +43,8 @@ async def test_sync_registers_in_each_named_and_listed_database(shards: Shards, 
 
 @pytest.mark.parametrize("verb", ["migrate", "sync"])
 async def test_unreachable_and_silent_databases_can_be_skipped(shards: Shards, verb: str) -> None:
-    with silent_server() as silent:
-        shards.configure({"away": AWAY, "silent": silent}, connect_timeout_s=0.3)
+    async with silent_server() as silent:
+        shards.configure({"away": AWAY, "silent": silent.dsn}, connect_timeout_s=0.3)
         result = await shards(verb, "--skip-unreachable")
     assert result.code == 0
     assert "did not answer within 0.3 s" in result.err

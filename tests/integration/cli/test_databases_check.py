@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.cli.conftest import Result
-from tests.integration.cli.several import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
+from tests.integration.cli.shards import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

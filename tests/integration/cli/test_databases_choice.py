@@ -5,8 +5,9 @@ import pytest
 
 from relay.cli.main import main
 from tests.integration.cli.conftest import Relay
-from tests.integration.cli.several import AWAY, Shards, _second, add_job, dbname, dsns, query, shards
+from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
 from tests.integration.cli.test_manual import commands
+from tests.support.databases import dbname
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

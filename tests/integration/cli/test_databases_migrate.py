@@ -9,7 +9,7 @@ from psycopg.conninfo import make_conninfo
 from relay.local.sandbox import Sandbox
 from tests.conftest import MAJOR, OPTIONS
 from tests.integration.cli.conftest import Result, until
-from tests.integration.cli.several import Shards, query, shards
+from tests.integration.cli.shards import Shards, query, shards
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.tcp_proxy import TcpProxy

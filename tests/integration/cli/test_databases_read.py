@@ -5,8 +5,9 @@ import json
 import signal
 
 from tests.integration.cli.conftest import SECRETS, words
-from tests.integration.cli.several import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards, silent_server
+from tests.integration.cli.shards import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
 from tests.support.command import start_relay
+from tests.support.databases import silent_server
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
@@ -50,8 +51,8 @@ async def test_the_status_of_200_databases_fits_a_screen(shards: Shards) -> None
 
 async def test_a_silent_database_is_named_and_the_others_are_listed(shards: Shards, database: str) -> None:
     job_id = add_job(database)
-    with silent_server() as silent:
-        shards.configure({"silent": silent, "north": database})
+    async with silent_server() as silent:
+        shards.configure({"silent": silent.dsn, "north": database})
         result = await shards("job", "list", "--json")
     assert (result.code, result.json["database"], result.json["id"]) == (7, "north", job_id)
     assert "relay: silent: the database at 127.0.0.1" in result.err

@@ -9,7 +9,7 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.statements import SQL
 from tests.integration.cli.conftest import DONE, Connection, Insert, Relay, Result, rows
-from tests.integration.cli.several import VISIT
+from tests.integration.cli.shards import VISIT
 
 BEAT = """
     INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)

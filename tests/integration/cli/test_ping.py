@@ -11,7 +11,7 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from tests.integration.cli.conftest import SECRETS, Connection, Relay, configure, rows
-from tests.integration.cli.several import Shards, _second, dsns, shards
+from tests.integration.cli.shards import Shards, _second, dsns, shards
 from tests.support.receiver import Arrival, Receiver, status
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures

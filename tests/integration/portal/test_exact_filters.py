@@ -11,10 +11,10 @@ from relay.config.endpoint_input import checked_filter
 from relay.errors import InvalidFieldError
 from relay.rules.filters import evaluate
 from tests.conftest import Connection
-from tests.integration.portal.site import Customer, text
+from tests.integration.portal.customers import Customer, text
 from tests.integration.tenants.conftest import URL, added, installation, rows  # noqa: F401 - a fixture
 from tests.integration.tenants.policy import POLICY
-from tests.integration.web.site import TOKENS, log_in, site
+from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.replica import Installation
 
 EXACT = '{"path": "$.a", "in": [1.000000000000000001, 1e-400, 19.90, 12345678901234567890123]}'

@@ -5,7 +5,7 @@ import contextlib
 import dataclasses
 
 from relay.database.connection.pool import Database
-from tests.integration.portal.site import BASE, KEYS, site, text
+from tests.integration.portal.customers import BASE, KEYS, site, text
 from tests.support.ports import free_port
 
 

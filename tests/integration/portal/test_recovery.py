@@ -3,7 +3,7 @@
 import re
 
 from relay.operator.endpoints import changes
-from tests.integration.portal.site import event, text
+from tests.integration.portal.customers import event, text
 from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
 from tests.integration.tenants.test_probes import PROBING
 

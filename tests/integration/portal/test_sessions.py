@@ -8,7 +8,7 @@ import pytest
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.erasure import erase_tenant
 from relay.operator.portal import forget_sessions
-from tests.integration.portal.site import BASE, KEYS, site, text
+from tests.integration.portal.customers import BASE, KEYS, site, text
 from tests.integration.tenants.conftest import added, rows, with_policy
 from tests.integration.tenants.policy import FIRST, OTHER
 

@@ -13,7 +13,7 @@ from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, added, job
 from tests.integration.tenants.policy import POLICY
 from tests.integration.tenants.test_commands import result
-from tests.integration.web.site import TOKENS, log_in, site
+from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.replica import Installation
 
 

@@ -24,7 +24,7 @@ from tests.integration.cli.test_job_cancel_many import SmallPages
 from tests.integration.tenants.conftest import DEAD, DONE, added, failed, job, rows
 from tests.integration.tenants.policy import POLICY
 from tests.integration.tenants.test_commands import said
-from tests.integration.web.site import TOKENS, log_in, site
+from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.integration.web.test_counts import listed, tabs
 from tests.support.endpoints import SECTION
 from tests.support.replica import Installation

@@ -14,7 +14,7 @@ from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, added, job, rows
 from tests.integration.tenants.policy import POLICY
 from tests.integration.tenants.test_commands import said
-from tests.integration.web.site import TOKENS, form_token, log_in, site
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.endpoints import SECTION
 from tests.support.replica import Installation
 

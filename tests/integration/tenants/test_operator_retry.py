@@ -12,7 +12,7 @@ from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, added, job, rows
 from tests.integration.tenants.policy import POLICY
 from tests.integration.tenants.test_probes import PROBING, is_sent_to
-from tests.integration.web.site import TOKENS, form_token, log_in, site
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
 
 PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER BY tenant"
 

@@ -20,7 +20,7 @@ from tests.integration.tenants.conftest import DEAD, job
 from tests.integration.tenants.outage import LINE, many_fail, outage
 from tests.integration.tenants.policy import POLICY
 from tests.integration.tenants.test_commands import result, said
-from tests.integration.web.site import TOKENS, log_in, site
+from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.replica import Installation
 
 

@@ -14,7 +14,7 @@ from tests.integration.tenants.conftest import rows
 from tests.integration.tenants.outage import LINE, outage
 from tests.integration.tenants.policy import POLICY
 from tests.integration.tenants.test_commands import result, said
-from tests.integration.web.site import TOKENS, form_token, log_in, site
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.endpoints import KEY
 from tests.support.pages import ROOT
 from tests.support.replica import Installation

@@ -16,7 +16,7 @@ from relay.web.admin.service import AdminService
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BLOCKING, URL, added, failed, job, rows, stored
 from tests.integration.tenants.policy import POLICY, policy
-from tests.integration.web.site import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
+from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
 from tests.integration.web.test_api import DOCUMENT, conforms
 from tests.integration.web.test_authorisation import all_routes, is_for_endpoints
 from tests.support.receiver import Receiver

@@ -14,9 +14,9 @@ from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.operator.endpoints.scope import Scope
 from relay.web.admin.guard import COOKIE
 from tests.conftest import Connection
-from tests.integration.portal import site as portal
+from tests.integration.portal import customers as portal
 from tests.integration.tenants.policy import policy
-from tests.integration.web import site as dashboard
+from tests.integration.web import dashboard
 from tests.integration.web.seed import seed
 from tests.support.postgres import Postgres
 

@@ -11,10 +11,10 @@ import pytest
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
-from tests.integration.portal.site import text
+from tests.integration.portal.customers import text
 from tests.integration.tenants.conftest import added, rows
 from tests.integration.text.conftest import World
-from tests.integration.web.site import TOKENS, form_token, log_in
+from tests.integration.web.dashboard import TOKENS, form_token, log_in
 from tests.support.endpoints import KEY, SECTION
 from tests.support.replica import Installation
 

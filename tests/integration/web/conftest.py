@@ -6,8 +6,8 @@ import httpx
 import pytest
 
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, Site, log_in, site
 from tests.integration.web.seed import Seeded, seed
-from tests.integration.web.site import TOKENS, Site, log_in, site
 
 
 @pytest.fixture

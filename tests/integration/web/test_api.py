@@ -11,8 +11,8 @@ from openapi_spec_validator import OpenAPIV31SpecValidator
 
 from relay.web.admin.openapi import document
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, Site
 from tests.integration.web.seed import MARKUP, Seeded, one, record_traffic
-from tests.integration.web.site import TOKENS, Site
 from tests.integration.web.test_authorisation import API, is_for_endpoints
 
 DOCUMENT = document()

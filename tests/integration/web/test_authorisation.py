@@ -14,8 +14,8 @@ from relay.web.admin.access import SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, Site, form_token, site
 from tests.integration.web.seed import Seeded, one
-from tests.integration.web.site import TOKENS, Site, form_token, site
 
 
 @dataclass(frozen=True)

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.integration.schema.captured import Shop, shop, shop_dsn
-from tests.integration.web.databases.site import Known, site_of
+from tests.integration.web.dashboard import TOKENS, log_in, site_of
+from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_sleep import ASLEEP
-from tests.integration.web.site import TOKENS, log_in
 
 __all__ = ["shop", "shop_dsn"]  # fixtures
 

@@ -8,8 +8,8 @@ from jsonschema import Draft202012Validator
 
 from relay.telemetry.tally import Tally
 from relay.web.admin.local import MINUTES, LocalState, Minute
+from tests.integration.web.dashboard import TOKENS
 from tests.integration.web.seed import one, record_traffic
-from tests.integration.web.site import TOKENS
 from tests.integration.web.test_api import DOCUMENT
 
 

@@ -12,8 +12,8 @@ from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection
 from tests.integration.database.fleets import disagree
+from tests.integration.web.dashboard import TOKENS, Site, form_token, site
 from tests.integration.web.seed import Seeded, one, record_traffic
-from tests.integration.web.site import TOKENS, Site, form_token, site
 from tests.support.receiver import Receiver, status
 
 

@@ -4,8 +4,8 @@ import httpx
 
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, Site, form_token
 from tests.integration.web.seed import one
-from tests.integration.web.site import TOKENS, Site, form_token
 
 PAUSE = "SELECT paused_why, paused_until FROM outbox.destination"
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.integration.web.site import TOKENS, form_token, log_in, site
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
 from tests.integration.web.test_authorisation import FORMS, LOOK
 
 BASE = "/tools/relay"

@@ -3,8 +3,8 @@
 import httpx
 
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, Site
 from tests.integration.web.seed import Seeded, one
-from tests.integration.web.site import TOKENS, Site
 from tests.integration.web.test_api import DOCUMENT
 from tests.integration.web.test_authorisation import API, EMPTY_BODY, LOOK, operations
 

@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from tests.conftest import Connection
-from tests.integration.web.site import TOKENS, Site
+from tests.integration.web.dashboard import TOKENS, Site
 from tests.integration.web.test_api import conforms
 
 DAY = {"destination": "billing", "since": "2026-01-02", "until": "2026-01-02"}

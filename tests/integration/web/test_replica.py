@@ -8,7 +8,7 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
-from tests.integration.web.site import TOKENS, log_in
+from tests.integration.web.dashboard import TOKENS, log_in
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation

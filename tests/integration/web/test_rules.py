@@ -9,7 +9,7 @@ from relay.model.destination import RequestForm
 from relay.rules.filter_syntax import parse_filter
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection
-from tests.integration.web.site import TOKENS, Site, form_token
+from tests.integration.web.dashboard import TOKENS, Site, form_token
 from tests.support.table import value
 
 BY = 'superseded by <a href="/admin/jobs/7">job 7</a>'

@@ -5,8 +5,8 @@ import pytest
 
 from relay.web.admin.access import SignOn
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.integration.web.seed import Seeded, one
-from tests.integration.web.site import TOKENS, log_in, site
 
 LOCAL = SignOn("X-Forwarded-User", ("127.0.0.0/8", "::1/128"))
 ACTOR = "SELECT actor FROM outbox.operation ORDER BY id DESC LIMIT 1"

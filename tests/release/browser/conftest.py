@@ -11,8 +11,8 @@ import pytest
 from playwright.async_api import Browser, BrowserType, Page, async_playwright
 
 from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS, Site, site
 from tests.integration.web.seed import Seeded, record_traffic, seed
-from tests.integration.web.site import TOKENS, Site, site
 from tests.release.browser.axe import axe
 
 # In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.

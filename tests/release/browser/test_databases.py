@@ -6,9 +6,8 @@ import pytest
 from playwright.async_api import Page, expect
 from psycopg.conninfo import make_conninfo
 
-from tests.integration.web.databases.site import site_of
+from tests.integration.web.dashboard import TOKENS, Site, site_of
 from tests.integration.web.seed import Seeded
-from tests.integration.web.site import TOKENS, Site
 from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open
 

@@ -6,11 +6,11 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from tests.conftest import Connection
-from tests.integration.portal.site import site as portal_site
+from tests.integration.portal.customers import site as portal_site
 from tests.integration.tenants.conftest import BLOCKING, acme, added, database, job
 from tests.integration.tenants.outage import outage
 from tests.integration.tenants.policy import POLICY
-from tests.integration.web.site import TOKENS, Site, site
+from tests.integration.web.dashboard import TOKENS, Site, site
 from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open, log_in
 from tests.support.ports import free_port

@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.web.site import TOKENS, site
+from tests.integration.web.dashboard import TOKENS, site
 from tests.support.nginx import nginx
 
 _HOST = "proxy_set_header Host $http_host;"

@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.web.databases.site import Known, site_of
+from tests.integration.web.dashboard import Site, site_of
+from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_sleep import ASLEEP, AWAKE
 from tests.integration.web.seed import Seeded
-from tests.integration.web.site import Site
 from tests.release.browser.conftest import Open
 
 

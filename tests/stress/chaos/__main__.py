@@ -10,8 +10,8 @@ all of PostgreSQL at once, with claims that are not on its disk; in a minute it 
 shows nothing of that. Tenants add, change, pause, disable and delete endpoints all the while: an event reaches exactly
 the endpoints that its INSERT could see, signed with their own secrets, and never at a URL that was replaced before.
 
-With `DATABASES=6` the replicas serve so many databases on three servers (several.py), all of this holds in each, and
-nothing passes from one to another (database_oracle.py).
+With `DATABASES=6` the replicas serve so many databases on three servers (database_faults.py), all of this holds in
+each, and nothing passes from one to another (database_oracle.py).
 
 Exit code 1 and the reasons, if not.
 """
@@ -31,13 +31,13 @@ from psycopg import AsyncConnection
 
 from relay.local.sandbox import Sandbox
 from tests.stress.chaos import database_oracle, oracle, rules, tenant_oracle, tenants
+from tests.stress.chaos.database_faults import FaultsOfSeveral
 from tests.stress.chaos.databases import Member, Server
 from tests.stress.chaos.drain import drained
 from tests.stress.chaos.faults import Faults
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.listing import Listing
 from tests.stress.chaos.receiver import Receiver
-from tests.stress.chaos.several import FaultsOfSeveral
 from tests.support.postgres import Postgres
 
 REPLICAS = ["replica-a", "replica-b", "replica-c"]

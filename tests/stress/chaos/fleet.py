@@ -1,21 +1,19 @@
 """Real relay processes, each with a configuration of its own."""
 
 import asyncio
-import json
-import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
 from relay.local.sandbox import Sandbox
+from tests.support.configuration import Groups, merged, write
 from tests.support.endpoints import KEY
 from tests.support.ports import free_port
+from tests.support.program import Program, ended, environment_with
 
-ROOT = Path(__file__).parents[3]
 DEADLINE_S = 0.5
 LEASE_S = 6.0
 # In this time a process that was let go notices what it has missed.
@@ -33,7 +31,7 @@ class Ports(NamedTuple):
     portal: int
 
 
-def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]) -> dict[str, object]:
+def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]) -> Groups:
     """Short times, so that much happens in a run, where `groups` say nothing else; a header names the replica."""
     destination = {"url": f"http://127.0.0.1:{port}/", "topics": ["event"], "secrets": [{"env": "CHAOS_SECRET"}]}
     usual: dict[str, dict[str, object]] = {
@@ -67,7 +65,7 @@ def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]
         }
     if "databases" in groups:
         del usual["database"]["dsn"]
-    return {group: {**usual.get(group, {}), **groups.get(group, {})} for group in usual | groups}
+    return merged(usual, groups)
 
 
 def _pages(ports: Ports) -> dict[str, Mapping[str, object]]:
@@ -86,17 +84,16 @@ class Fleet:
         self._freezes: list[tuple[str, float, float]] = []
         self._sandbox = sandbox
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith("RELAY_")}
-        secrets = {"CHAOS_SECRET": SECRET, "CHAOS_TOKEN": ADMIN_TOKEN, "ENDPOINT_KEY": KEY}
-        self._environment = {**inherited, **secrets, "PYTHONPATH": str(ROOT)}
+        environment = environment_with(CHAOS_SECRET=SECRET, CHAOS_TOKEN=ADMIN_TOKEN, ENDPOINT_KEY=KEY)
+        self._programs: dict[str, Program] = {}
         for name in names:
             pages = _pages(self.ports[name]) if self.ports else {}
-            self._file(name).write_text(json.dumps(configuration(dsn, port, name, **groups, **pages)))
+            write(file := sandbox.path / f"{name}.yaml", configuration(dsn, port, name, **groups, **pages))
+            self._programs[name] = Program(sandbox, environment, file)
 
     async def start(self, name: str) -> None:
         """Starts a replica; it is not waited for."""
-        argv = [sys.executable, "-m", "relay", "-c", str(self._file(name)), "run"]
-        self._processes[name] = self._sandbox.start(argv, log=self.log(name), env=self._environment)
+        self._processes[name] = self._programs[name].start("run")
 
     def signal(self, name: str, number: signal.Signals) -> None:
         """Sends a signal to a replica."""
@@ -112,10 +109,7 @@ class Fleet:
 
     async def ended(self, name: str) -> int:
         """Waits for the process to end; its exit code."""
-        process = self._processes[name]
-        code = await asyncio.to_thread(process.wait)
-        self._sandbox.forget(process)
-        return code
+        return await ended(self._sandbox, self._processes[name])
 
     async def stop(self) -> None:
         """Stops all replicas as Kubernetes does, and waits until they have ended."""
@@ -148,22 +142,15 @@ class Fleet:
         if code != 0:
             raise RuntimeError(said)
 
-    async def command(self, *arguments: str) -> tuple[int | None, str]:
+    async def command(self, *arguments: str) -> tuple[int, str]:
         """Runs a relay command to its end; its exit code and what it complains of."""
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "relay", "-c", str(self._file(self.names[0])), *arguments,
-            env=self._environment, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
-        _, complaints = await process.communicate()
-        return process.returncode, complaints.decode()
+        done = await self._programs[self.names[0]].run(*arguments)
+        return done.code, done.error
 
     def log(self, name: str) -> Path:
         """Where a replica's log goes, over all its lives."""
-        return self._sandbox.path / f"{name}.log"
+        return self._programs[name].log
 
     def events(self, event: str) -> int:
         """How often the replicas logged an event."""
         return sum(self.log(name).read_text().count(f'"event": "{event}"') for name in self.names)
-
-    def _file(self, name: str) -> Path:
-        return self._sandbox.path / f"{name}.yaml"

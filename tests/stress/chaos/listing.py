@@ -8,6 +8,7 @@ from itertools import count
 from psycopg import AsyncConnection, errors, sql
 
 from tests.stress.chaos.databases import Member, Server
+from tests.support.configuration import serving
 
 PATIENCE_S = 90.0
 _CONTROL = "control"
@@ -36,7 +37,7 @@ class Listing:
         """The section `databases`."""
         first = self.members[0]
         listed = {"dsn": self._control, "query": "SELECT name, port, name AS dbname FROM listed", "every_s": 1}
-        return {"named": {first.name: {"dsn": first.dsn}}, "listed": listed}
+        return serving({first.name: first.dsn}, listed)["databases"]
 
     async def begin(self, databases: int) -> None:
         """Creates the list and the first databases."""

@@ -1,8 +1,6 @@
 """Replicas that lack something, each started the way that its fault needs; and what must hold all the same."""
 
 import asyncio
-import json
-import os
 import signal
 import subprocess
 import sys
@@ -16,8 +14,10 @@ from pathlib import Path
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.integration.schema.rows import column, value
-from tests.stress.chaos.fleet import ROOT, SECRET
+from tests.stress.chaos.fleet import SECRET
 from tests.stress.chaos.oracle import Verdict
+from tests.support.configuration import write
+from tests.support.program import ROOT, environment_with
 from tests.support.receiver import Arrival, Receiver
 
 LEASE_S, DEADLINE_S, SWEEP_S = 8.0, 2.0, 0.5
@@ -61,12 +61,12 @@ class Bench:
         `urls` are of more destinations than the receiver; `modules` are folders of more of Python's modules.
         """
         file = self.sandbox.path / f"{name}.yaml"
-        file.write_text(json.dumps(self._configuration(name, {"shop": self.receiver.url(), **(urls or {})})))
+        write(file, self._configuration(name, {"shop": self.receiver.url(), **(urls or {})}))
+        path = ":".join(map(str, [ROOT, *modules]))
         environment = {
-            **{name: text for name, text in os.environ.items() if not name.startswith(("RELAY_", "OTEL_"))},
-            "PYTHONPATH": ":".join(map(str, [ROOT, *modules])), "RELAY_CONFIG": str(file),
-            "SECRET": SECRET, **(environment or {}),
-        }  # fmt: skip
+            **environment_with(PYTHONPATH=path, RELAY_CONFIG=str(file), SECRET=SECRET),
+            **(environment or {}),
+        }
         command = ["sh", "-c", f'{shell} "$0" -m relay run', sys.executable]
         return self.sandbox.start(command, log=self.sandbox.path / f"replica-{name}.log", env=environment)
 

@@ -20,8 +20,8 @@ from relay.operator.endpoints.scope import Scope
 from relay.web.admin.openapi import document
 from tests.integration.tenants.conftest import URL, added
 from tests.integration.tenants.policy import policy
+from tests.integration.web.dashboard import TOKENS, Site, form_token, log_in, site
 from tests.integration.web.seed import seed
-from tests.integration.web.site import TOKENS, Site, form_token, log_in, site
 from tests.stress.fuzz.case import Check, came_to, texts
 from tests.support.postgres import Postgres
 

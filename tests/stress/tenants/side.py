@@ -2,9 +2,7 @@
 
 import asyncio
 import contextlib
-import json
 import subprocess
-import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
@@ -20,9 +18,12 @@ from tests.bench.rig import ENVIRONMENT
 from tests.stress.tenants.ledger import Ledger, secret_of
 from tests.stress.tenants.receivers import Receivers
 from tests.stress.tenants.seed import PROBE_CAP_S, TOPIC, Population, plan_probes, seed
+from tests.support.configuration import write
+from tests.support.databases import connected, copy_of
 from tests.support.endpoints import KEY
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.program import Program, ended
 
 #: How long a job may stay away, while nothing else arrives, before it counts as lost.
 PATIENCE_S = 60.0
@@ -83,15 +84,12 @@ class Side:
 
     async def command(self, *arguments: str) -> None:
         """Runs a relay command, which must succeed."""
-        process = self._start(*arguments)
-        code = await asyncio.to_thread(process.wait)
-        self.sandbox.forget(process)
-        assert code == 0, self._log.read_text()[-2000:]
+        await self._program().succeed(*arguments)
 
     async def start(self) -> None:
         """Starts the replica, and returns when it has delivered a job to an endpoint."""
         entity, _ = await self.commit("solo-0")
-        self.replica = self._start("run")
+        self.replica = self._program().start("run")
         assert await self.until(lambda: entity in self.ledger.at_s), "a new replica delivered nothing"
 
     async def stop(self) -> None:
@@ -101,8 +99,7 @@ class Side:
         if self.replica.poll() is None:
             self.peak_mib = max(self.peak_mib, peak_mib(self.replica.pid))
         self.replica.kill()
-        await asyncio.to_thread(self.replica.wait)
-        self.sandbox.forget(self.replica)
+        await ended(self.sandbox, self.replica)
         self.replica = None
         await self.connection.execute("DELETE FROM outbox.replica")
         assert "_crashed" not in self._log.read_text(), self._log.read_text()[-2000:]
@@ -111,7 +108,8 @@ class Side:
     def _log(self) -> Path:
         return self.sandbox.path / f"{self.database}.log"
 
-    def _start(self, *arguments: str) -> subprocess.Popen[bytes]:
+    def _program(self) -> Program:
+        """Writes the configuration for the receivers as they are now."""
         destinations = {
             name: {"url": f"{origin}/{name}/0", "topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}]}
             for name, origin in zip((BUSY, QUIET), self.receivers.answering, strict=False)
@@ -127,12 +125,11 @@ class Side:
         }
         settings = {"database": {"dsn": self.dsn}, "web": {"port": self.port}}
         file = self.sandbox.path / f"{self.database}.yaml"
-        file.write_text(json.dumps({**settings, "destinations": destinations, "endpoints": endpoints}))
+        write(file, {**settings, "destinations": destinations, "endpoints": endpoints})
         secrets = {"ENDPOINT_KEY": KEY, **{name.upper(): secret_of(f"/{name}/0") for name in destinations}}
-        program = "tests.bench.hosts" if self.population.hosts else "relay"
-        argv = [sys.executable, "-m", program, "-c", str(file), *arguments]
+        module = "tests.bench.hosts" if self.population.hosts else "relay"
         trust = self.receivers.chain.environment if self.receivers.chain else {}
-        return self.sandbox.start(argv, log=self._log, env={**ENVIRONMENT, **secrets, **trust})
+        return Program(self.sandbox, {**ENVIRONMENT, **secrets, **trust}, file, module=module)
 
 
 def peak_mib(pid: int) -> float:
@@ -155,17 +152,13 @@ class Template:
     async def copy(self) -> AsyncIterator[Side]:
         """A side whose broken endpoints have their first probes now."""
         name = f"{self.database}_{next(_NUMBERS)}"
-        dsn = await asyncio.to_thread(self.postgres.create_database, name, template=self.database)
-        async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        async with copy_of(self.postgres, self.database, name) as dsn, connected(dsn) as connection:
             await plan_probes(connection)
             side = Side(self.sandbox, name, dsn, connection, self.population, self.receivers)
             try:
                 yield side
             finally:
                 await side.stop()
-        # Autovacuum would work on it during the next measurement.
-        async with await AsyncConnection.connect(self.postgres.dsn(), autocommit=True) as connection:
-            await connection.execute(f"DROP DATABASE {name} (FORCE)".encode())
 
 
 async def template(
@@ -174,7 +167,7 @@ async def template(
     """Migrates a database, and seeds it with endpoints at these receivers."""
     dsn = postgres.create_database(name)
     await migrate(dsn, endpoints=True)
-    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+    async with connected(dsn) as connection:
         await Side(sandbox, name, dsn, connection, population, served).command("sync")
         await seed(connection, population, served)
     return Template(sandbox, postgres, name, population, served)

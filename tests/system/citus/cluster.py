@@ -15,7 +15,8 @@ from psycopg.conninfo import make_conninfo
 
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
-from tests.support.replica import Done, Installation
+from tests.support.program import Done
+from tests.support.replica import Installation
 
 PAGE = "docs/deploy/citus.md"
 OPTIONS = {

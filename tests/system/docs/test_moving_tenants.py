@@ -14,6 +14,7 @@ import pytest
 from aiohttp import web
 
 from tests.conftest import Connection
+from tests.support.configuration import named
 from tests.support.endpoints import enable
 from tests.support.pages import snippet
 from tests.support.receiver import Arrival, status
@@ -81,7 +82,7 @@ async def shards(sandbox, postgres, dsns, receiver, tmp_path) -> AsyncIterator[S
             "billing": {"url": receiver.url(), "topics": ["order.*"], "retry": quick},
             "shipping": {"url": receiver.url(), "topics": ["parcel.*"], "retry": slow, "permanent_statuses": [422]},
         },
-        databases={"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}},
+        databases=named(dsns),
     )
     async with AsyncExitStack() as stack:
         stack.push_async_callback(relay.close)

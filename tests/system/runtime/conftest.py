@@ -7,6 +7,7 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.conftest import POOLER
+from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.replica import Installation
 
 

@@ -10,24 +10,18 @@ import pytest
 from aiohttp import web
 
 from relay.database.schema.migrate import migrate
+from tests.support.configuration import named
+from tests.support.databases import dbname, insert, origins, run
 from tests.support.endpoints import KEY, SECTION
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import PATIENCE_S
-from tests.system.runtime.several import Control, dbname, insert, named, origins, run
 
 JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
 WAITS_FOR_TRANSACTIONS = """
 SELECT pid FROM pg_stat_activity
  WHERE datname = current_database() AND pid <> pg_backend_pid() AND query LIKE '%pg_prepared_xacts%'
 """
-
-
-@pytest.fixture
-async def control(several) -> Control:
-    control = Control(several("control")["control"])
-    await control.create()
-    return control
 
 
 def shop(receiver, **more):

@@ -16,9 +16,9 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.operator.portal import PortalSessions
 from relay.web.portal.app import CONNECTIONS
-from relay.web.portal.guard import form_token_of
-from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, event, text
+from tests.integration.portal.customers import BASE, ORIGIN, Customer, Site, customer_of, event, text
 from tests.integration.tenants.conftest import job, rows
+from tests.support.configuration import named
 from tests.support.endpoints import SECTION, enable
 from tests.support.ports import free_port
 from tests.support.replica import PATIENCE_S, Installation, Replica
@@ -73,10 +73,6 @@ async def start(installation):
             return Running(process, client, installation)
 
         yield started
-
-
-def named(dsns):
-    return {"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}}
 
 
 async def connect(dsn):
@@ -217,9 +213,7 @@ async def test_a_replica_issues_links_and_serves_the_portal_and_the_endpoints_of
         customers = []
         for name, dsn in dsns.items():
             await replica.event("database_served", database=name)
-            opened = await Site(None, None, client).use((await call(name, "link"))["url"].partition("#")[2])
-            token = opened.headers["set-cookie"].split(";")[0].partition("=")[2]
-            customers.append(Customer(client, opened.json()["home"].removesuffix("/"), token, form_token_of(token)))
+            customers.append(await customer_of(client, (await call(name, "link"))["url"]))
             await customers[-1].post("/endpoints/new", {"url": receiver.url(f"/{name}"), "topics": "*"})
             async with await connect(dsn) as connection:
                 await job(connection, "acme", entity_key=f"of-{name}")

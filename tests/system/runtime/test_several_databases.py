@@ -8,14 +8,14 @@ import httpx
 import pytest
 import yaml
 
-from tests.integration.portal.site import BASE, ORIGIN, Customer, Site, form_token_of
-from tests.integration.web.site import log_in
+from tests.integration.portal.customers import BASE, ORIGIN, customer_of
+from tests.integration.web.dashboard import log_in
+from tests.support.databases import dbname, insert, origins, run
 from tests.support.endpoints import KEY, SECTION
 from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import PATIENCE_S
-from tests.system.runtime.several import dbname, insert, origins, run
 
 PAGE = "docs/deploy/several-databases.md"
 NAMES = ("north", "south", "west")
@@ -33,12 +33,6 @@ async def succeed(installation, *arguments):
     done = await installation.command(*arguments)
     assert done.code == 0, done.error
     return done.output
-
-
-async def enter(portal: httpx.AsyncClient, link: str) -> Customer:
-    answer = await Site(None, None, portal).use(link.partition("#")[2])
-    token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
-    return Customer(portal, answer.json()["home"].removesuffix("/"), token, form_token_of(token))
 
 
 async def test_named_databases_share_commands_replicas_dashboard_and_portal(installation, receiver: Receiver, empty):
@@ -82,7 +76,7 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
             arrival = (await receiver.wait_for(60 + number))[-1]
             assert (arrival.path, json.loads(arrival.body)) == (f"/{name}", f"for-{name}")
             assert "Relay-Database" not in arrival.headers
-            customer = await enter(portal, (await admin.post(f"{tenant}/portal/link", json={})).json()["url"])
+            customer = await customer_of(portal, (await admin.post(f"{tenant}/portal/link", json={})).json()["url"])
             [event] = set(re.findall(r'(/events/[\w-]{8,})"', (await customer.get("/events")).text))
             assert f"for-{name}" in await customer.read(event)
 

@@ -7,9 +7,10 @@ from itertools import groupby
 import psycopg
 from aiohttp import web
 
+from tests.support.configuration import named
+from tests.support.databases import dbname, insert, origins, run
 from tests.support.receiver import Receiver, status
 from tests.support.table import until
-from tests.system.runtime.several import dbname, insert, named, origins, run
 
 FINISHED = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done')"
 

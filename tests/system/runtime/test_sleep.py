@@ -5,8 +5,9 @@ import signal
 import pytest
 
 from relay.database.schema.migrate import migrate
+from tests.support.configuration import named
+from tests.support.databases import insert, origins, run
 from tests.support.table import until, value
-from tests.system.runtime.several import Control, insert, named, origins, run
 
 QUICK = {"sleep_after_s": 0.1, "visit_s": 0.5}
 NO_VISIT = {"sleep_after_s": 0.1, "visit_s": 365 * 86_400}
@@ -27,13 +28,6 @@ async def test_a_visit_finds_a_job_and_the_replica_leaves_no_row_behind(installa
     assert await value(connection, "SELECT destinations FROM outbox.visit") == ["shop"]
     assert await replica.stop() == 0
     assert await value(connection, "SELECT sum(delivered) FROM outbox.traffic WHERE step = 'hour'") == 1
-
-
-@pytest.fixture
-async def control(several) -> Control:
-    control = Control(several("control")["control"])
-    await control.create()
-    return control
 
 
 def shop(receiver):

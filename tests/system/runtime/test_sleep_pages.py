@@ -4,18 +4,19 @@ import asyncio
 import contextlib
 import dataclasses
 
-import httpx
 import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.web.admin.templating import REFRESH
-from tests.integration.portal.site import BASE, ORIGIN, Site
-from tests.integration.web.site import TOKENS, log_in
+from tests.integration.portal.customers import BASE, ORIGIN, customer_of
+from tests.integration.web.dashboard import TOKENS, log_in
+from tests.support.configuration import serving
+from tests.support.databases import insert, run
 from tests.support.endpoints import enable
 from tests.support.ports import free_port
 from tests.support.replica import PATIENCE_S
 from tests.support.tcp_proxy import TcpProxy
-from tests.system.runtime.several import insert, named, run
+from tests.support.web import client, origin_of
 
 # Within a test only a wake request leads to a visit.
 SLEEP = {"sleep_after_s": 1, "visit_s": 1_000_000}
@@ -46,10 +47,6 @@ async def eventually(condition):
             await asyncio.sleep(0.05)
 
 
-def client(port, **headers):
-    return httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", headers=headers, timeout=PATIENCE_S, trust_env=False)
-
-
 @pytest.mark.parametrize("name", ["", "north"], ids=["single", "several"])
 async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake_it(
     installation, postgres, several, receiver, name
@@ -59,18 +56,17 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
     installation.environment["ADMIN"] = TOKENS["admin"]
     async with (
         Counting(postgres.port) as proxy,
-        client(web, Origin=f"http://127.0.0.1:{web}", Authorization=f"Bearer {TOKENS['admin']}") as admin,
-        client(beside) as at_replica,
-        client(alone) as at_portal,
+        client(origin_of(web), Origin=origin_of(web), Authorization=f"Bearer {TOKENS['admin']}") as admin,
+        client(origin_of(beside)) as at_replica,
+        client(origin_of(alone)) as at_portal,
     ):
         proxied = make_conninfo(dsn, port=proxy.port)
-        groups = {"database": SLEEP, "databases": named({name: proxied})}
         await enable(
             installation,
             destinations={"billing": {"url": receiver.url("/billing"), "topics": ["bill"]}},
             web={"port": web, "admin_token": {"env": "ADMIN"}},
             portal={"url": ORIGIN + BASE, "port": beside},
-            **(groups if name else {"database": {**SLEEP, "dsn": proxied}}),
+            **serving({name: proxied}, **SLEEP),
         )
         portal = await installation.spawn("portal", ["portal", "--port", str(alone)])
         replica = await installation.start()
@@ -83,7 +79,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
 
         async def enter(port):
             link = await admin.post(f"/admin/api/v1{within}/tenants/acme/portal/link", json={})
-            return await Site(None, None, port).enter_with(link.json()["url"].partition("#")[2])
+            return await customer_of(port, link.json()["url"])
 
         await enter(at_replica)
         await run(dsn, FORGOTTEN)

@@ -16,8 +16,9 @@ from tests.conftest import Connection
 from tests.stress.faults.proxy import Proxy
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.program import Done
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import SECRET, Done, Installation
+from tests.support.replica import SECRET, Installation
 from tests.support.table import until
 
 HOOK = {"shop": {"url": "http://127.0.0.1:1/"}}

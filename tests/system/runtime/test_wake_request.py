@@ -3,10 +3,11 @@
 import pytest
 
 from outbox_producer import Waker
+from tests.support.configuration import named
+from tests.support.databases import insert
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
-from tests.system.runtime.several import insert, named
 
 TOKEN = "the-token-that-only-wakes"
 

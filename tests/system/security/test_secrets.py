@@ -13,7 +13,7 @@ from psycopg.conninfo import make_conninfo
 
 from tests.conftest import Connection
 from tests.integration.schema.rows import column
-from tests.integration.web.site import form_token, log_in
+from tests.integration.web.dashboard import form_token, log_in
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation

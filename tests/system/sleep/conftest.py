@@ -3,9 +3,10 @@
 import httpx
 import pytest
 
+from tests.support.configuration import SINGLE
 from tests.support.replica import Installation
 from tests.system.sleep.proxy import Counting
-from tests.system.sleep.site import PATIENCE_S, SINGLE, Site
+from tests.system.sleep.sleepers import PATIENCE_S, Site
 
 
 @pytest.fixture

@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from tests.system.runtime.several import run
-from tests.system.sleep.site import PATIENCE_S, SINGLE, eventually
+from tests.support.configuration import SINGLE
+from tests.support.databases import run
+from tests.system.sleep.sleepers import PATIENCE_S, eventually
 
 # Without prepared statements, the proxy sees the text of each.
 LEGIBLE = {"prepared_statements": False}

@@ -15,8 +15,8 @@ from collections import defaultdict
 import httpx
 import pytest
 
-from tests.system.runtime.several import run
-from tests.system.sleep.site import PATIENCE_S, RETRY_S, SLEEP_AFTER_S, Job, Site, eventually
+from tests.support.databases import run
+from tests.system.sleep.sleepers import PATIENCE_S, RETRY_S, SLEEP_AFTER_S, Job, Site, eventually
 
 SEEDS = range(1, 1 + int(os.environ.get("RELAY_TEST_SLEEP_SEEDS", "1")))
 NAMES = ("north", "south", "east", "west")

@@ -2,7 +2,8 @@
 
 import asyncio
 
-from tests.system.sleep.site import SINGLE, eventually
+from tests.support.configuration import SINGLE
+from tests.system.sleep.sleepers import eventually
 
 PATHS = ("/startupz", "/readyz", "/livez", "/metrics")
 # Together longer than five seconds, the default of the idle poll and of maintenance.

@@ -5,8 +5,8 @@ import asyncio
 import psycopg
 import pytest
 
-from tests.system.runtime.several import run
-from tests.system.sleep.site import PATIENCE_S, eventually
+from tests.support.databases import run
+from tests.system.sleep.sleepers import PATIENCE_S, eventually
 
 LONG_S = 4 * PATIENCE_S
 

@@ -3,8 +3,9 @@
 import asyncio
 from collections import Counter
 
-from tests.system.runtime.several import run
-from tests.system.sleep.site import PATIENCE_S, SINGLE, eventually
+from tests.support.configuration import SINGLE
+from tests.support.databases import run
+from tests.system.sleep.sleepers import PATIENCE_S, eventually
 
 TERMINATE = b"X\0\0\0\x04"
 #: Moments of falling asleep, by the client's latest request and by whether the server has replied to it.

@@ -7,6 +7,7 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.ports import free_port
 from tests.support.replica import Installation
 

@@ -7,29 +7,23 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
 from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.integration.telemetry.metrics.test_alerts import Course, alerting, all_panels, finds
+from tests.support.configuration import named
+from tests.support.databases import dbname, insert, run
+from tests.support.listing import Control
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status
 from tests.support.replica import Installation
-from tests.system.runtime.several import Control, dbname, insert, named, run
 
 Several = Callable[..., dict[str, str]]
 LOOKED = "relay_database_looked_age_seconds"
 OF_SLEEP = {"relay_database_asleep", "relay_database_seen_age_seconds"}
 PASSWORD = "the-password-of-a-database"
-
-
-@pytest.fixture
-async def control(several: Several) -> Control:
-    control = Control(several("control")["control"])
-    await control.create()
-    return control
 
 
 def shop(receiver: Receiver) -> dict[str, dict[str, object]]:

@@ -10,9 +10,9 @@ from relay.database.schema.migrate import migrate
 from relay.operator.endpoints.catalogue import sync_catalogue
 from tests.conftest import EMPTY
 from tests.integration.tenants.policy import POLICY
-from tests.integration.web.databases.site import connected, site_of
+from tests.integration.web.dashboard import Site, site_of
 from tests.integration.web.seed import seed
-from tests.integration.web.site import Site
+from tests.support.databases import connected
 from tests.support.postgres import Postgres
 
 

@@ -9,9 +9,9 @@ from psycopg import sql
 from relay.config.portal_keys import PortalKeys
 from relay.web.admin.openapi import document
 from tests.integration.tenants.policy import POLICY
-from tests.integration.web.databases.site import PASSWORD, connected, silent_server, site_of
-from tests.integration.web.site import ENDPOINTS_TOKEN, TOKENS, Site
+from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, site_of
 from tests.integration.web.test_authorisation import API
+from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.table import rows
 
 NORTH, SOUTH = "/admin/api/v1/databases/north", "/admin/api/v1/databases/south"

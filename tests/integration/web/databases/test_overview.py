@@ -12,8 +12,8 @@ from relay.web.admin.database_summary import DatabaseSummary
 from relay.web.admin.databases.survey import Survey
 from relay.web.admin.openapi import document
 from tests.conftest import Connection
-from tests.integration.web.databases.site import PASSWORD, connected, directory_of, silent_server, site_of
-from tests.integration.web.site import ENDPOINTS_TOKEN, TOKENS, Site, form_token, log_in
+from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
+from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.replica import PATIENCE_S
 from tests.support.table import rows, until
 

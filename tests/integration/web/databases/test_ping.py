@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from tests.integration.web.site import TOKENS, Site
+from tests.integration.web.dashboard import TOKENS, Site
 from tests.support.receiver import Receiver
 
 

@@ -9,8 +9,8 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
-from tests.integration.web.databases.site import connected
-from tests.integration.web.site import TOKENS, Site
+from tests.integration.web.dashboard import TOKENS, Site
+from tests.support.databases import connected
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver

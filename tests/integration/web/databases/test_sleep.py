@@ -14,9 +14,10 @@ from relay.telemetry.tally import Gauge
 from relay.web.admin.openapi import document
 from relay.web.admin.templating import REFRESH
 from tests.conftest import Connection
-from tests.integration.web.databases.site import Known, directory_of, silent_server, site_of
+from tests.integration.web.dashboard import TOKENS, directory_of, form_token, log_in, site_of
+from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_overview import listed, well
-from tests.integration.web.site import TOKENS, form_token, log_in
+from tests.support.databases import silent_server
 from tests.support.table import until
 
 ASLEEP, AWAKE = Rest(asleep=True, seen_age_s=120, next_visit_s=180), Rest(asleep=False, seen_age_s=0, next_visit_s=9)

@@ -13,7 +13,7 @@ from relay.model.endpoint import CatalogueTopic
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
-from tests.integration.portal.site import Site, site
+from tests.integration.portal.customers import Site, site
 from tests.integration.tenants.conftest import (  # noqa: F401 - fixtures
     BLOCKING,
     DONE,

@@ -3,7 +3,7 @@
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.portal.site import event
+from tests.integration.portal.customers import event
 from tests.integration.tenants.conftest import URL
 from tests.release.browser.axe import violations
 from tests.release.browser.portal.conftest import enter, tab

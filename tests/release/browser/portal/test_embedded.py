@@ -5,7 +5,7 @@ import contextlib
 from aiohttp import web
 from playwright.async_api import expect
 
-from tests.integration.portal.site import site
+from tests.integration.portal.customers import site
 from tests.integration.tenants.conftest import URL, added
 from tests.release.browser.portal.conftest import BRAND, enter, tab
 from tests.support.nginx import nginx

@@ -3,7 +3,7 @@
 from playwright.async_api import expect
 
 from relay.operator.portal import PortalSessions
-from tests.integration.portal.site import KEYS, policy
+from tests.integration.portal.customers import KEYS, policy
 from tests.integration.tenants.conftest import added, rows
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, settled

@@ -6,7 +6,7 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints import rotation, viewing
-from tests.integration.portal.site import site
+from tests.integration.portal.customers import site
 from tests.integration.tenants.conftest import DEAD, URL, added, job, rows
 from tests.release.browser.conftest import launched
 from tests.release.browser.portal.conftest import enter, tab

@@ -11,7 +11,7 @@ from playwright.async_api import expect
 from standardwebhooks import Webhook
 
 from relay.operator.portal import PortalSessions
-from tests.integration.portal.site import KEYS, policy
+from tests.integration.portal.customers import KEYS, policy
 from tests.integration.tenants.conftest import added, rows
 from tests.release.browser.portal.conftest import enter, tab
 from tests.support.endpoints import SECTION

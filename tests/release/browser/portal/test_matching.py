@@ -5,7 +5,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.portal.site import event
+from tests.integration.portal.customers import event
 from tests.integration.tenants.conftest import job
 from tests.release.browser.portal.conftest import enter, tab
 

@@ -6,7 +6,7 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.portal import PortalSessions
-from tests.integration.portal.site import KEYS, policy
+from tests.integration.portal.customers import KEYS, policy
 from tests.integration.tenants.conftest import added
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, refuse, settled

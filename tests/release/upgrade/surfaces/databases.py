@@ -9,12 +9,13 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces.commands import keys
 from tests.release.upgrade.surfaces.outbox import WAKE_TOKEN
+from tests.support.configuration import named
+from tests.support.databases import insert
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 from tests.support.table import until
-from tests.system.runtime.several import insert, named
 
 _BEFORE = ("migrate", "sync --json")
 _AFTER = ("job list --json", "pause shop --why test", "status --json", "operations --json", "job show 1")

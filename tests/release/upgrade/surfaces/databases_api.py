@@ -2,11 +2,12 @@
 
 from relay.database.schema.migrate import migrate
 from relay.model.sleep import Rest
-from tests.integration.web.databases.site import Known, connected, site_of
+from tests.integration.web.dashboard import TOKENS, site_of
+from tests.integration.web.databases.known import Known
 from tests.integration.web.seed import seed
-from tests.integration.web.site import TOKENS
 from tests.release.upgrade.surfaces import shapes
 from tests.release.upgrade.surfaces.server import API
+from tests.support.databases import connected
 from tests.support.postgres import Postgres
 
 # The keys of the first are recorded.

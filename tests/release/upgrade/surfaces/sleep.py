@@ -4,10 +4,10 @@ from pathlib import Path
 
 from relay.local.sandbox import Sandbox
 from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.configuration import named
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.replica import PATIENCE_S, Installation
-from tests.system.runtime.several import named
 
 _ASLEEP = ("relay_databases", frozenset({("state", "asleep")}))
 

@@ -3,7 +3,6 @@
 import contextlib
 import html
 import re
-import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from typing import Any
@@ -21,11 +20,11 @@ from relay.web.portal.guard import COOKIE, form_token_of
 from relay.web.portal.visit import FORM_TOKEN
 from relay.web.server import serve_portal
 from tests.integration.tenants.policy import POLICY
+from tests.support.web import client, served
 
 ORIGIN, BASE = "https://app.example", "/webhooks"
 KEYS = PortalKeys(POLICY.keys)
-# Without a context, each client would load all certificate authorities.
-_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+_PROBE = "portal_probe=1"
 
 
 def policy(**settings: object) -> PortalPolicy:
@@ -82,10 +81,9 @@ class Site:
         """Returns the token of a new link."""
         return (await self.sessions.link(tenant, **options)).url.partition("#")[2]
 
-    async def use(self, token: str, cookie: str = "portal_probe=1") -> httpx.Response:
+    async def use(self, token: str, cookie: str = _PROBE) -> httpx.Response:
         """Sends a link's token, as the script of its page does."""
-        headers = {"Origin": ORIGIN, "Cookie": cookie}
-        return await self.client.post(f"{BASE}/open", data={"token": token}, headers=headers)
+        return await _use(self.client, token, cookie)
 
     async def enter(self, tenant: str = "acme", **options: Any) -> Customer:
         """Returns a customer with a new session."""
@@ -93,9 +91,18 @@ class Site:
 
     async def enter_with(self, link_token: str) -> Customer:
         """Returns the customer who has used this link."""
-        answer = await self.use(link_token)
-        token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
-        return Customer(self.client, answer.json()["home"].removesuffix("/"), token, form_token_of(token))
+        return await customer_of(self.client, link_token)
+
+
+async def customer_of(proxy: httpx.AsyncClient, link: str) -> Customer:
+    """Returns the customer who has used a link, or only its token, at the portal behind `proxy`."""
+    answer = await _use(proxy, link.rpartition("#")[2], _PROBE)
+    token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
+    return Customer(proxy, answer.json()["home"].removesuffix("/"), token, form_token_of(token))
+
+
+async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Response:
+    return await proxy.post(f"{BASE}/open", data={"token": token}, headers={"Origin": ORIGIN, "Cookie": cookie})
 
 
 @contextlib.asynccontextmanager
@@ -109,12 +116,10 @@ async def site(
 
     portal = Portal(pool_of, policy(**settings), scope.policy)
     async with (
-        serve_portal(
-            portal.application, host="127.0.0.1", port=port, connections=connections, request_s=request_s
-        ) as chosen,
-        httpx.AsyncClient(base_url=f"http://127.0.0.1:{chosen}", timeout=60, verify=_TLS, trust_env=False) as client,
+        served(serve_portal, portal.application, port=port, connections=connections, request_s=request_s) as origin,
+        client(origin) as proxy,
     ):
-        yield Site(portal, PortalSessions(scope.database, policy(**settings), PortalKeys(scope.policy.keys)), client)
+        yield Site(portal, PortalSessions(scope.database, policy(**settings), PortalKeys(scope.policy.keys)), proxy)
 
 
 def event(job_id: int, tenant: str = "acme") -> str:

@@ -9,11 +9,12 @@ from dataclasses import dataclass, field
 import httpx
 from aiohttp import web
 
+from tests.support.configuration import SINGLE, merged, serving
+from tests.support.databases import dbname, run
 from tests.support.endpoints import enable
 from tests.support.ports import free_port, listens
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Event, Installation, Replica
-from tests.system.runtime.several import dbname, named, run
 from tests.system.sleep.proxy import Counting
 
 TOKEN = "the-token-that-only-wakes"
@@ -22,8 +23,6 @@ NEVER_S = 30_000_000
 SLEEP_AFTER_S = 0.2
 RETRY_S = 1.5
 PATIENCE_S = 30
-#: The name of a single database.
-SINGLE = ""
 
 INSERT = """INSERT INTO outbox.job (topic, entity_key, tenant, max_attempts, run_at, payload)
             VALUES (%s, %s, %s, %s, now() + make_interval(secs => %s), %s)"""
@@ -80,18 +79,17 @@ class Site:
         """
         self.dsns = dict(dsns)
         proxied = {name: self.proxy.dsn(dsn) for name, dsn in dsns.items()}
-        self.installation.dsn = proxied.get(SINGLE, "")
         self.installation.environment["WAKE_TOKEN"] = TOKEN
         usual = {
-            "database": {"sleep_after_s": SLEEP_AFTER_S, "visit_s": NEVER_S},
+            **serving(proxied, sleep_after_s=SLEEP_AFTER_S, visit_s=NEVER_S),
             "replica": {"idle_poll_s": 0.5},
             "defaults": {"retry": {"base_s": RETRY_S, "factor": 1, "cap_s": RETRY_S, "jitter": 0}},
             "log": {"level": "debug"},
             "web": {"wake_token": {"env": "WAKE_TOKEN"}},
-        } | ({} if SINGLE in dsns else {"databases": named(proxied)})
-        merged = {group: {**usual.get(group, {}), **groups.get(group, {})} for group in {*usual, *groups}}
+        }
+        content = merged(usual, groups)
         shop = {"url": self.receiver.url(), "topics": ["order.*"]}
-        await enable(self.installation, merged.pop("endpoints", {}), {"shop": shop}, **merged)
+        await enable(self.installation, content.pop("endpoints", {}), {"shop": shop}, **content)
         await eventually(lambda: not self.proxy.open(), "the commands have disconnected")
         self.proxy.links.clear()
         self.proxy.peak = 0

@@ -1,9 +1,7 @@
-"""Configurations with several databases."""
+"""Runs commands on several databases, and puts rows into those."""
 
-import contextlib
 import json
-import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +11,8 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from tests.conftest import EMPTY
 from tests.integration.cli.conftest import CONFIGURATION, SECRETS, Relay, Result
+from tests.support.configuration import referred, serving
+from tests.support.databases import copy_of
 from tests.support.endpoints import KEY, SECTION
 from tests.support.postgres import Postgres
 
@@ -42,10 +42,13 @@ class Shards:
         self, named: Mapping[str, str], *, listed: tuple[str, str] | None = None, more: str = "", **common: object
     ) -> None:
         """`listed` is a connection string and a query; `common` the section `database`."""
-        section: dict[str, Any] = {"named": {name: {"dsn": self._secret(dsn)} for name, dsn in named.items()}}
-        if listed:
-            section["listed"] = {"dsn": self._secret(listed[0]), "query": listed[1]}
-        self.file.write_text(f"{CONFIGURATION}{more}\ndatabase: {json.dumps(common)}\ndatabases: {json.dumps(section)}")
+        groups = serving(
+            {name: self._secret(dsn) for name, dsn in named.items()},
+            listed and {"dsn": self._secret(listed[0]), "query": listed[1]},
+            **common,
+        )
+        lines = [f"{group}: {json.dumps(keys)}" for group, keys in groups.items()]
+        self.file.write_text("\n".join([CONFIGURATION + more, *lines]))
 
     def configure_endpoints(self, named: Mapping[str, str]) -> None:
         """Like `configure`, with the section `endpoints`."""
@@ -56,9 +59,8 @@ class Shards:
         return await self._run_relay(*arguments, RELAY_CONFIG=str(self.file), **SECRETS, **self.variables)
 
     def _secret(self, dsn: str) -> dict[str, str]:
-        name = f"DSN_{len(self.variables)}"
-        self.variables[name] = dsn if "password" in conninfo_to_dict(dsn) else make_conninfo(dsn, password="hunter2-db")
-        return {"env": name}
+        has_password = "password" in conninfo_to_dict(dsn)
+        return referred(self.variables, dsn if has_password else make_conninfo(dsn, password="hunter2-db"))
 
 
 @pytest.fixture
@@ -67,10 +69,10 @@ def shards(run_relay: Relay, configured: Path) -> Shards:
 
 
 @pytest.fixture(scope="module")
-def _second(postgres: Postgres, template: str) -> Iterator[str]:
+async def _second(postgres: Postgres, template: str) -> AsyncIterator[str]:
     """Shared by the tests of a file, since a database takes long to create and to remove."""
-    yield postgres.create_database("second", template=template)
-    query(postgres.dsn(), "DROP DATABASE second WITH (FORCE)")
+    async with copy_of(postgres, template, "second") as dsn:
+        yield dsn
 
 
 @pytest.fixture
@@ -94,14 +96,3 @@ def add_job(dsn: str, *, dead: bool = False, key: str | None = None) -> int:
     if dead:
         query(dsn, _DIE, job_id)
     return int(job_id)
-
-
-def dbname(dsn: str) -> str:
-    return str(conninfo_to_dict(dsn)["dbname"])
-
-
-@contextlib.contextmanager
-def silent_server() -> Iterator[str]:
-    """The connection string of a server that accepts connections and never answers."""
-    with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
-        yield f"host=127.0.0.1 port={server.getsockname()[1]} dbname=silent"

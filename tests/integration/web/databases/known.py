@@ -1,0 +1,27 @@
+"""What the dashboard is told about sleeping databases, without a replica."""
+
+from dataclasses import dataclass, field
+
+from relay.maintenance.gauges import cap_of_each
+from relay.model.sleep import Rest
+from relay.telemetry.tally import Gauge
+from relay.web.admin.sleep import SleepView
+
+
+@dataclass
+class Known:
+    """What a replica knows about its sleeping databases, and the names that it was asked to wake."""
+
+    rests: dict[str, Rest]
+    samples: dict[str, list[Gauge]] = field(default_factory=dict)
+    woken: list[str] = field(default_factory=list)
+
+    def sleeper(self) -> SleepView:
+        """Returns it in the form that the dashboard takes."""
+        return SleepView(
+            self.rests.get,
+            lambda name: self.samples.get(name, []),
+            self.woken.append,
+            ["billing", "search"],
+            cap_of_each,
+        )
