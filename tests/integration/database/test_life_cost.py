@@ -1,0 +1,122 @@
+"""The WAL bytes and buffers of a job's INSERT, delivery and deletion. `pytest -s` prints them.
+
+WAL is counted for a whole server, so this one is used by nothing else, and has neither vacuum nor checkpoints. The test
+claims and settles full batches itself, so that their size does not depend on the machine's load.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.store.jobs import Store
+from relay.database.store.retention import retain_jobs
+from relay.local.sandbox import Sandbox
+from relay.model.claim import Range
+from tests.bench.gate import BASELINE
+from tests.bench.ours import BY_TOPIC
+from tests.bench.rig import NAME, PAYLOAD
+from tests.bench.sides import ONE_A_LANE, RELAY, SLOTS, Side
+from tests.bench.stage import OPTIONS, Stage, watched
+from tests.integration.database.jobs import BUDGET, LEASE_S, done
+
+JOBS = 16 * SLOTS
+SIDES = {"unordered": RELAY, "ordered": ONE_A_LANE}
+# What was measured, and how many times as much passes.
+INSERT_WAL_BYTES = {"unordered": 885, "ordered": 1_090}
+LIFE_WAL_BYTES = {"unordered": 1_600, "ordered": 1_980}
+INSERT_BUFFERS = {"unordered": 8.5, "ordered": 10.5}
+LIFE_BUFFERS = {"unordered": 34, "ordered": 50}
+TIMES = 1.1
+
+
+@dataclass(frozen=True)
+class Cost:
+    """What a step costs for each job."""
+
+    wal_bytes: float
+    buffers: float
+
+
+Life = dict[str, Cost]
+
+
+async def life_of(stage: Stage, *, keep_done: bool = True) -> Life:
+    """Inserts jobs by topic, each with a commit of its own, then delivers and deletes them."""
+    life: Life = {}
+    # The stage counts the statements of the role in its DSN, and not the watcher's.
+    with stage.connect() as watcher, psycopg.connect(stage.dsn, autocommit=True) as producer:
+        watcher.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{bench}')", [NAME])
+
+        @contextmanager
+        def step(name: str) -> Iterator[None]:
+            before = stage.used(watcher)
+            yield
+            used = stage.used(watcher).since(before)
+            life[name] = Cost(used.wal_bytes / JOBS, used.buffers / JOBS)
+
+        with step("insert"):
+            for number in range(JOBS):
+                producer.execute(BY_TOPIC, (PAYLOAD, stage.key(number)))
+        watcher.execute("ANALYZE outbox.job")
+        async with Database(stage.dsn, name="life", pool_size=1) as database:
+            store = Store(database, locked_by="life", lease_s=LEASE_S, keep_done=keep_done)
+            ranges = [Range(NAME, priority, SLOTS, SLOTS) for priority in range(4)]
+            with step("delivery"):
+                for _ in range(JOBS // SLOTS):
+                    jobs = (await store.claim(ranges, payload_bytes=BUDGET)).jobs
+                    assert len(jobs) == SLOTS
+                    await store.settle([done(job) for job in jobs])
+            with step("deletion"):
+                assert (await retain_jobs(database, 0.0, limit=JOBS)).rows == JOBS * keep_done
+    life["whole"] = Cost(sum(each.wal_bytes for each in life.values()), sum(each.buffers for each in life.values()))
+    print(stage.side.name, life)  # noqa: T201
+    return life
+
+
+@pytest.fixture(scope="module")
+def new_stage() -> Iterator[Callable[[Side], Stage]]:
+    options = OPTIONS | {"fsync": "off", "autovacuum": "off", "full_page_writes": "off"}
+    with Sandbox() as sandbox, watched(sandbox, options=options) as postgres:
+        yield lambda side: Stage(sandbox, postgres, side)
+
+
+@pytest.fixture(scope="module")
+async def lives(new_stage: Callable[[Side], Stage]) -> dict[str, Life]:
+    return {kind: await life_of(new_stage(side)) for kind, side in SIDES.items()}
+
+
+@pytest.mark.parametrize("kind", SIDES)
+def test_an_insert_writes_little_wal(lives: dict[str, Life], kind: str) -> None:
+    assert len(PAYLOAD) < lives[kind]["insert"].wal_bytes <= TIMES * INSERT_WAL_BYTES[kind]
+
+
+@pytest.mark.parametrize("kind", SIDES)
+def test_an_insert_touches_few_buffers(lives: dict[str, Life], kind: str) -> None:
+    assert 0 < lives[kind]["insert"].buffers <= TIMES * INSERT_BUFFERS[kind]
+
+
+@pytest.mark.parametrize("kind", SIDES)
+def test_a_delivery_writes_little_wal(lives: dict[str, Life], kind: str) -> None:
+    usual, times = BASELINE[f"wal_bytes.{kind}"]
+    assert 0 < lives[kind]["delivery"].wal_bytes <= times * usual
+
+
+@pytest.mark.parametrize("kind", SIDES)
+def test_the_life_of_a_job_writes_little_wal(lives: dict[str, Life], kind: str) -> None:
+    assert lives[kind]["whole"].wal_bytes <= TIMES * LIFE_WAL_BYTES[kind]
+
+
+@pytest.mark.parametrize("kind", SIDES)
+def test_the_life_of_a_job_touches_few_buffers(lives: dict[str, Life], kind: str) -> None:
+    assert lives[kind]["whole"].buffers <= TIMES * LIFE_BUFFERS[kind]
+
+
+async def test_a_settle_that_deletes_the_job_saves_wal(
+    lives: dict[str, Life], new_stage: Callable[[Side], Stage]
+) -> None:
+    deleting = await life_of(new_stage(RELAY), keep_done=False)
+    assert deleting["whole"].wal_bytes < lives["unordered"]["whole"].wal_bytes
