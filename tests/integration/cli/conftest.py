@@ -16,11 +16,9 @@ from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
-from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.command import run_relay as run_command
-from tests.support.replica import Installation
 
 Connection = psycopg.AsyncConnection[TupleRow]
 
@@ -190,14 +188,6 @@ async def replica(database: str) -> AsyncIterator[str]:
         async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
             await connection.execute("UPDATE outbox.replica SET started_at = started_at - interval '90 min'")
         yield "r1-0badcafe"
-
-
-@pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """Replicas of this test; an error in their logs fails it."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield installation
-    await installation.close()
 
 
 async def until(true: Callable[[], Awaitable[object]], timeout_s: float = 20.0) -> None:

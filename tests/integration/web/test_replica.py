@@ -1,12 +1,7 @@
 """The dashboard of a running replica."""
 
-from collections.abc import AsyncIterator
-from pathlib import Path
-
 import httpx
-import pytest
 
-from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, log_in
 from tests.support.ports import free_port
@@ -15,14 +10,6 @@ from tests.support.replica import Installation
 from tests.support.table import until
 
 WAKE = "the-token-that-only-wakes"
-
-
-@pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """A configuration, and the processes started with it."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield installation
-    await installation.close()
 
 
 async def test_a_replica_shows_its_deliveries(installation: Installation, connection: Connection) -> None:

@@ -1,13 +1,9 @@
 """The dashboard of a running replica, whose databases join and leave."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from pathlib import Path
 
-import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, Site
 from tests.support.databases import connected
@@ -18,14 +14,6 @@ from tests.support.replica import PATIENCE_S, Installation
 from tests.support.table import until
 
 API = "/admin/api/v1/databases"
-
-
-@pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """A configuration, and the processes started with it."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield installation
-    await installation.close()
 
 
 async def test_a_listed_database_has_its_routes_until_it_leaves_and_can_then_be_dropped(
