@@ -13,12 +13,14 @@ UV := $(BIN)/uv
 READY := .venv/.ready
 DEMO := .venv/.demo
 SITE := .venv/.site
+# The gate's tests. `make test-long` and `make test-timed` have the others.
+GATE := -m 'not long and not timed'
 SHORT := $(if $(QUICK),-m 'not long')
-# `make test` runs the unit tests, and the way of a job from its INSERT to its receiver, without the tests that need
-# large tables or thousands of handshakes. `make test-rest` ignores exactly that, so each test is in one of the two.
+# `make test` runs the unit tests, and the way of a job from its INSERT to its receiver, without the files that need large
+# tables, thousands of handshakes or a minute of waiting. `make test-rest` ignores exactly that, so each file is in one.
 CORE_FOLDERS := tests/integration/schema tests/integration/database tests/integration/pipeline \
 	tests/integration/maintenance tests/system/runtime tests/system/order
-LARGE := %_plans.py %_cost.py %/test_handshakes.py
+LARGE := %_plans.py %_cost.py %/test_handshakes.py %/test_volume.py %/test_sleep_pages.py
 CORE := tests/unit $(filter-out $(LARGE),$(wildcard $(CORE_FOLDERS:%=%/test_*.py)))
 
 # The tests start the relay hundreds of times, and each start would compile it again.
@@ -78,10 +80,16 @@ psql: $(DEMO) ## open psql in the database of `make stand`
 
 # pytest reads testpaths only if ARGS has no path.
 test: $(READY) ## run the unit tests and those of the core; ARGS=tests/integration/cli runs any path instead
-	@$(BIN)/pytest -n $(WORKERS) --no-header -o testpaths='$(CORE)' $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) --no-header $(GATE) -o testpaths='$(CORE)' $(ARGS)
 
 test-rest: $(READY) ## run the other integration and system tests: commands, web, endpoints, telemetry, plans, pages, packages
-	@$(BIN)/pytest -n $(WORKERS) -o testpaths='tests/integration tests/system' $(CORE:%=--ignore=%) $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) $(GATE) -o testpaths='tests/integration tests/system' $(CORE:%=--ignore=%) $(ARGS)
+
+test-long: $(READY) ## run the slow tests that those two leave out, which have the marker `long`; ARGS=
+	@$(BIN)/pytest -n $(WORKERS) -m 'long and not timed' $(ARGS)
+
+test-timed: $(READY) ## run the tests that limit a time, which have the marker `timed`, on a quiet machine; ARGS=
+	@$(BIN)/pytest -m timed -o testpaths='tests/unit tests/integration tests/system tests/release/upgrade' $(ARGS)
 
 lint: $(READY) ## check style, types, imports, migrations, and that generated files are current
 	@$(BIN)/ruff check .
@@ -101,8 +109,11 @@ site: $(SITE) ## build site/ from the pages; fails on a broken link
 bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK=1 JOBS= JSON=1
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
-nightly: ## run the long forms of what .ci/run keeps short, as root; takes hours; ONLY=chaos for one part
+nightly: ## run every check that .ci/run leaves out, as root, in less than two hours; ONLY=chaos for one part
 	@bash .ci/nightly $(ONLY)
+
+extended: ## run the very long forms, and the measurements behind the published figures; takes hours; ONLY=bench for one part
+	@bash .ci/extended $(ONLY)
 
 venv: $(READY) ## prepare .venv with everything that the other targets need
 
@@ -121,7 +132,7 @@ help-all: ## list the rare targets too: releases, faults, measurements
 package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the newest
 	@$(BIN)/pytest $(SHORT) tests/release/package
 
-image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/run)
+image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/with)
 	@$(BIN)/pytest tests/release/image
 
 chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 1.37; QUICK=1: only the oldest and newest
@@ -129,18 +140,17 @@ chart-test: $(READY) ## test the chart with Helm 3 and 4 for Kubernetes 1.27 to 
 
 # Only a KUBECONFIG on make's command line counts: one in the environment may be a cluster that somebody works with.
 cluster: NAMED = $(if $(filter command line,$(origin KUBECONFIG)),--kubeconfig '$(KUBECONFIG)')
-cluster: $(READY) ## follow docs/deploy/kubernetes.md under load on a throw-away Kubernetes, as root (micromamba; Debian: see .ci/run); QUICK=1 JSON=1 KUBECONFIG=
+cluster: $(READY) ## follow docs/deploy/kubernetes.md under load on a throw-away Kubernetes, as root (micromamba; Debian: see .ci/with); QUICK=1 JSON=1 KUBECONFIG=
 	@PYTHONPATH=receivers/python exec $(BIN)/python -m tests.release.cluster $(if $(QUICK),--quick) $(if $(JSON),--json) \
 		$(NAMED) $(if $(LOAD),--load '$(LOAD)')
 
 upgrade: $(READY) ## migrate the database of each release while its own replicas and producers run; needs the git history
-	@$(BIN)/pytest tests/release/upgrade/test_upgrade.py tests/release/upgrade/test_stored_endpoints.py \
-		tests/release/upgrade/test_unknown_identity.py
+	@$(BIN)/pytest $(GATE) tests/release/upgrade
 
-producers: $(READY) ## run the code of docs/produce in every language (Debian: see .ci/run)
+producers: $(READY) ## run the code of docs/produce in every language (Debian: see .ci/with)
 	@$(BIN)/pytest tests/release/languages/test_producers.py tests/release/languages/test_waking.py
 
-receivers: $(READY) ## run the code of docs/receive in every language (Debian: see .ci/run)
+receivers: $(READY) ## run the code of docs/receive in every language (Debian: see .ci/with)
 	@$(BIN)/pytest tests/release/languages/test_receivers.py tests/release/languages/test_verifiers.py
 
 browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-get install chromium nginx-light npm); QUICK=1: fewer windows
@@ -150,7 +160,7 @@ browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-
 
 # The clouds' libraries look for a metadata address, so they get no network. Others than root need a user namespace.
 OFFLINE = unshare --net $(if $(filter 0,$(shell id -u)),,--map-current-user --keep-caps) sh -c 'ip link set lo up && exec "$$@"' -
-identity: $(READY) ## test cloud identities and proxies against local servers, in a network namespace (micromamba; Debian: see .ci/run); NO_SEAWEED=1 ARGS=
+identity: $(READY) ## test cloud identities and proxies against local servers, in a network namespace (micromamba; Debian: see .ci/with); NO_SEAWEED=1 ARGS=
 	@$(if $(NO_SEAWEED),true,$(BIN)/python -m tests.release.identity.seaweed)
 	@$(OFFLINE) $(BIN)/pytest -o testpaths=tests/release/identity \
 		$(if $(NO_SEAWEED),--ignore tests/release/identity/test_signature_v4.py) $(ARGS)
@@ -158,7 +168,7 @@ identity: $(READY) ## test cloud identities and proxies against local servers, i
 identity-cost: $(READY) ## compare the CPU time of a request with each kind of authentication and without; REQUESTS= JSON=1
 	@$(OFFLINE) $(BIN)/python -m tests.release.identity.cost $(if $(REQUESTS),--requests $(REQUESTS)) $(if $(JSON),--json)
 
-matrix: $(READY) ## run the database tests on PostgreSQL 14 to 18 with every Python on this machine; MAJORS= ARGS=
+matrix: $(READY) ## run the database tests once on each PostgreSQL from 14 to 18 and with each Python on this machine; MAJORS= ARGS=
 	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
 
 versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; ONLY=lowest ARGS=
@@ -215,7 +225,7 @@ soak: $(READY) ## run MINUTES=10 of load with restarts, and check that nothing i
 	@$(BIN)/python -m tests.stress.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
-	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) \
+	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) -m 'not timed' \
 		$(if $(ARGS),$(ARGS),tests/system/runtime tests/integration/database) || exit 1; done
 
 ### Measurements (tests/bench)

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import count
 from pathlib import Path
 
+import jinja2
 import psycopg
 import pytest
 from psycopg.rows import TupleRow
@@ -85,6 +86,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         return ORDER.get(f"{tier}/{folder}", ORDER.get(tier, 0))
 
     items.sort(key=place)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _templates_compiled_once() -> Iterator[None]:
+    """Each test of a page builds a new application, which would spend most of the test's time compiling templates."""
+    compiled, compile_template = {}, jinja2.Environment.compile
+
+    def once(environment: jinja2.Environment, source: str, name: str | None = None, *rest: object, **more: object):
+        if name is None or more:
+            return compile_template(environment, source, name, *rest, **more)
+        key = (source, name, *rest, environment.autoescape)
+        if key not in compiled:
+            compiled[key] = compile_template(environment, source, name, *rest)
+        return compiled[key]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(jinja2.Environment, "compile", once)
+        yield
 
 
 @pytest.fixture(scope="session")

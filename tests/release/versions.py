@@ -82,8 +82,8 @@ def main() -> int:
     arguments = parser.parse_args()
     failed = []
     for which in [arguments.only] if arguments.only else RESOLUTIONS:
-        pytest = [environment(which), "-m", "pytest", "-q", "-n", arguments.workers, *PINNED_ONLY, *arguments.tests]
-        if subprocess.run(pytest, cwd=ROOT, check=False).returncode != 0:
+        pytest = [environment(which), "-m", "pytest", "-q", "-n", arguments.workers, "-m", "not long and not timed"]
+        if subprocess.run([*pytest, *PINNED_ONLY, *arguments.tests], cwd=ROOT, check=False).returncode != 0:
             failed.append(which)
     print(f"failed with the {' and the '.join(failed)} versions" if failed else "passed")
     return 1 if failed else 0

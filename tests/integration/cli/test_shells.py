@@ -91,7 +91,14 @@ async def test_a_closed_pipe_ends_the_command_silently(redirected: Shell, verb: 
 
 
 @pytest.mark.parametrize("to", ["2>&-", "2>/dev/full"])
-@pytest.mark.parametrize(("verb", "code"), [("status", 0), ("job show 4711", 5), ("nonsense", 2)])
+@pytest.mark.parametrize(
+    ("verb", "code"),
+    [
+        pytest.param("status", 0, marks=pytest.mark.long),
+        ("job show 4711", 5),
+        pytest.param("nonsense", 2, marks=pytest.mark.long),
+    ],
+)
 async def test_an_unwritable_standard_error_keeps_the_exit_code(shell: Shell, verb: str, code: int, to: str) -> None:
     assert (await shell(f"{verb} {to}")).code == code
 
@@ -121,9 +128,9 @@ async def test_a_configuration_path_that_is_not_utf_8_is_printed(
 
 
 @pytest.mark.parametrize("variables", [
-    {"LC_ALL": "C"},
+    pytest.param({"LC_ALL": "C"}, marks=pytest.mark.long),
     {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"},
-    {"PYTHONIOENCODING": "ascii"},
+    pytest.param({"PYTHONIOENCODING": "ascii"}, marks=pytest.mark.long),
     {"PYTHONIOENCODING": "latin-1"},
 ], ids=["C", "C without Python's help", "ascii", "latin-1"])  # fmt: skip
 async def test_every_encoding_can_show_every_character(shell: Shell, insert: Insert, variables: dict[str, str]) -> None:

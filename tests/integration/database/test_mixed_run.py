@@ -13,6 +13,7 @@ from relay.database.store.jobs import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook
+from tests.support.cases import long_except
 
 LANES = 7
 COUNT = 500
@@ -137,7 +138,7 @@ async def changes(connection: Connection) -> list[tuple[int, str | None, str, st
 @pytest.mark.usefixtures("log")
 @pytest.mark.parametrize("role", ["plain", "repeatable_read"], indirect=True)
 @pytest.mark.parametrize("producers", [1, 3])
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", long_except([1, 2], 1))
 async def test_concurrent_replicas_finish_every_lane_in_order(
     replica: Callable[..., Awaitable[Store]], jobs: Jobs, database: str, seed: int, producers: int
 ) -> None:

@@ -29,6 +29,7 @@ from relay.web import health
 from relay.web.server import serve
 from tests.conftest import Connection
 from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.cases import long_except
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, status
@@ -129,7 +130,7 @@ async def test_a_missing_schema_makes_the_replica_unready(running: Embedded, con
     await running.web.answers("/readyz", 200)
 
 
-@pytest.mark.parametrize("name", LOOPS)
+@pytest.mark.parametrize("name", long_except(LOOPS, "claim", "beat"))
 async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedded, name: str) -> None:
     assert tuple(each.name for each in running.replica.loops) == LOOPS
     await running.web.answers("/readyz", 200)

@@ -23,6 +23,7 @@ ls environment/bin/relay environment/lib/*/site-packages/relay/_migrations/0001_
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.long
 def test_pip_installs_each_package_from_a_git_url(built: Built, tmp_path: Path) -> None:
     (tmp_path / "sources").mkdir()
     repository = unpack(built, tmp_path / "sources")

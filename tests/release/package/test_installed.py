@@ -114,7 +114,8 @@ def typed(way: str) -> str:
     return inline_code(row[1])[0].removesuffix(" run") + (" --version" if row[1].startswith("`uvx") else "")
 
 
-@pytest.mark.parametrize(("way", "program"), [("uv", None), pytest.param("pipx", "relay", marks=pytest.mark.long)])
+@pytest.mark.parametrize(("way", "program"), [("uv", None), ("pipx", "relay")])
+@pytest.mark.long
 def test_a_tool_of_python_installs_the_relay(built: Built, tmp_path: Path, way: str, program: str | None) -> None:
     uv = Path(sys.executable).parent
     clone = unpack(built, tmp_path)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.cases import long_except
 from tests.system.local.processes import processes_in, wait_until
 
 REQUIRED = {"committed", "delivered", "lost", "duplicates", "inversions", "dead", "retries", "killed_replicas"}
@@ -88,7 +89,7 @@ STAGES: dict[str, Callable[[subprocess.Popen[str], Path], bool]] = {
 }
 
 
-@pytest.mark.parametrize("stage", STAGES)
+@pytest.mark.parametrize("stage", long_except(STAGES, "python imports", "initdb runs"))
 def test_ctrl_c_at_any_stage_cleans_up(folder: Path, stage: str) -> None:
     with start(folder, "--seconds", "60") as demo:
         wait_until(lambda: STAGES[stage](demo, folder))
@@ -138,12 +139,14 @@ def interrupt_under_load(folder: Path, number: signal.Signals) -> int:
     return demo.returncode
 
 
+@pytest.mark.long
 def test_ctrl_c_under_load_cleans_up(folder: Path) -> None:
     assert interrupt_under_load(folder, signal.SIGINT) == 130
     assert processes_in(folder) == []
     assert list(folder.iterdir()) == []
 
 
+@pytest.mark.long
 def test_a_killed_demo_is_cleaned_up(folder: Path) -> None:
     assert interrupt_under_load(folder, signal.SIGKILL) == -signal.SIGKILL
     wait_until(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [])

@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 
 from tests.conftest import POOLER
+from tests.support.cases import long_except
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation, Replica
@@ -76,7 +77,9 @@ async def backends_terminated(postgres: Postgres, _replicas: Sequence[Replica]) 
             )
 
 
-@pytest.mark.parametrize("outage", [stopped_for_ten_seconds, crashed, demoted, backends_terminated])
+@pytest.mark.parametrize(
+    "outage", long_except([stopped_for_ten_seconds, crashed, demoted, backends_terminated], crashed, demoted)
+)
 async def test_an_outage_loses_and_reorders_nothing(
     outage: Outage, installation: Installation, database: str, receiver: Receiver, postgres: Postgres
 ) -> None:

@@ -10,6 +10,7 @@ from psycopg.conninfo import make_conninfo
 from relay.web.admin.templating import REFRESH
 from tests.integration.portal.customers import BASE, ORIGIN, customer_of
 from tests.integration.web.dashboard import TOKENS, log_in
+from tests.support.cases import long_except
 from tests.support.configuration import serving
 from tests.support.databases import insert, run
 from tests.support.endpoints import enable
@@ -47,7 +48,7 @@ async def eventually(condition):
             await asyncio.sleep(0.05)
 
 
-@pytest.mark.parametrize("name", ["", "north"], ids=["single", "several"])
+@pytest.mark.parametrize("name", long_except(["", "north"], "north"), ids=["single", "several"])
 async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake_it(
     installation, postgres, several, receiver, name
 ):

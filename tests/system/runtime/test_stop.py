@@ -15,6 +15,7 @@ from aiohttp import web
 from tests.conftest import Connection
 from tests.integration.telemetry.traces.collector import Collector
 from tests.stress.faults.proxy import Proxy
+from tests.support.cases import long_except
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import PATIENCE_S, Installation, Replica
@@ -212,7 +213,7 @@ async def test_a_hanging_look_up_does_not_keep_a_stopped_replica_from_ending(
 
 
 @pytest.mark.parametrize("modules", ["", _WITHOUT_UVLOOP], ids=["uvloop", "asyncio"])
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
+@pytest.mark.parametrize("number", long_except([signal.SIGTERM, signal.SIGINT, signal.SIGHUP], signal.SIGTERM))
 async def test_a_late_signal_does_not_change_the_exit_code(
     installation: Installation, receiver: Receiver, tmp_path: Path, number: signal.Signals, modules: str
 ) -> None:

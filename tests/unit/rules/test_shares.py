@@ -6,10 +6,18 @@ from dataclasses import dataclass, field
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
 
 from relay.model.fleet import Peer
 from relay.rules.shares import ALIVE_S, BEAT_S, NO_SHARE, Share, Shares
+from tests.support.cases import long_except
 
 SHOP = "shop"
 
@@ -256,5 +264,6 @@ class AnyFleet(RuleBasedStateMachine):
         assert total <= self.limit * (1 + 1e-9) or math.isclose(total, self.limit)
 
 
-AnyFleet.TestCase.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
-TestAnyFleet = AnyFleet.TestCase
+@pytest.mark.parametrize("histories", long_except([10, 60], 10))
+def test_any_fleet_keeps_its_limit(histories: int) -> None:
+    run_state_machine_as_test(AnyFleet, settings=settings(max_examples=histories, stateful_step_count=25))

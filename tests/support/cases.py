@@ -1,0 +1,13 @@
+"""Divides the cases of a slow test between the gate and the nightly run."""
+
+from collections.abc import Iterable
+
+import pytest
+
+
+def long_except(cases: Iterable[object], *quick: object) -> list[object]:
+    """Returns the cases for `parametrize`. All but the `quick` ones have the marker `long`."""
+    cases = list(cases)
+    assert quick, "the gate keeps a case of each behaviour"
+    assert all(each in cases for each in quick), f"{quick} are not all among {cases}"
+    return [each if each in quick else pytest.param(each, marks=pytest.mark.long) for each in cases]
