@@ -38,7 +38,7 @@ jobs:
         with: {persist-credentials: false}
       # The checkout belongs to the runner's user, so git refuses it to the container's root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: bash .ci/run packages install test test-rest
+      - run: bash .ci/run test test-rest
 
   demo:
     name: Demo on ${{ matrix.system }}
@@ -55,7 +55,7 @@ jobs:
         with: {python-version: "3.13"}
       - run: make demo SECONDS=10 JSON=1
 
-  # The gate's throw-away cluster needs cgroup v1, and these runners have v2. They come with kind, kubectl and Helm.
+  # The nightly run's throw-away cluster needs cgroup v1, and these runners have v2. They come with kind, kubectl and Helm.
   cluster:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -69,10 +69,8 @@ jobs:
 
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    container:
-      image: debian:12
-      options: --privileged # the tests create network namespaces, and build and run the image
+    timeout-minutes: 50
+    container: debian:12
     steps:
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

@@ -13,7 +13,7 @@ from typing import Any
 
 #: How a context's name begins, and the command that loads a file with an image into that cluster.
 LOADERS = {"kind-": "kind load image-archive --name", "k3d-": "k3d image import --cluster"}
-#: The exit code for UnavailableError, at which .ci/run skips the stage.
+#: The exit code for UnavailableError, at which the nightly run reports the part as skipped.
 UNAVAILABLE = 77
 
 

@@ -26,7 +26,7 @@ def test_a_workflow_pins_actions_and_names_what_exists(workflow: Path) -> None:
         assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40}", action)
     commands = "\n".join(step.get("run", "") for step in steps)
     targets = set(re.findall(r"^([a-z-]+):", text("Makefile"), re.MULTILINE))
-    stages = set(re.findall(r"^stage ([\w-]+)", text(".ci/run"), re.MULTILINE))
+    stages = set(re.findall(r"^ *stage ([\w-]+)", text(".ci/run"), re.MULTILINE))
     for line in re.findall(r"^make ((?:[a-z-]+ ?)+)", commands, re.MULTILINE):
         assert set(line.split()) <= targets
     for line in re.findall(r"^bash \.ci/run(.*)$", commands, re.MULTILINE):

@@ -1,5 +1,6 @@
-"""The stages of `.ci/run` and `make nightly`, tried with small commands."""
+"""The stages of `.ci/run`, `make nightly` and `make extended`, tried with small commands."""
 
+import os
 import re
 import shutil
 import signal
@@ -8,13 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.pages import ROOT, text
+from tests.support.pages import ROOT, inline_code, table, text
 
 PARTS = """
 stage first 60 touch first
 stage failing 60 sh -c 'exit 3'
 stage last 60 make last
 """
+LANES = "one() {{\n{}\n}}\ntwo() {{\n{}\n}}\nside_by_side one two"
+SCRIPTS = (".ci/run", ".ci/nightly", ".ci/extended")
 
 
 def project(folder: Path, parts: str) -> Path:
@@ -60,6 +63,31 @@ def test_a_part_that_hangs_is_killed_and_the_next_one_runs(tmp_path: Path) -> No
     assert done.returncode != 0
 
 
+def test_a_part_that_the_machine_cannot_run_is_reported_as_skipped(tmp_path: Path) -> None:
+    done = nightly(project(tmp_path, "stage special 60 sh -c 'exit 77'"))
+    assert (done.returncode, results(done.stdout)) == (0, [("special", "skipped")])
+    assert "this machine cannot run: special\n" in done.stdout
+
+
+def test_two_lanes_run_at_the_same_time_and_the_second_can_fail_the_run(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    lanes = LANES.format("stage reading 60 cat pipe", "stage writing 60 sh -c 'echo > pipe; echo wrote; exit 3'")
+    done = nightly(project(tmp_path, lanes))
+    assert sorted(results(done.stdout)) == [("reading", "passed"), ("writing", "failed with code 3")]
+    assert "\nwrote\n" in done.stdout
+    assert done.returncode != 0
+
+
+def test_ctrl_c_ends_the_part_of_the_second_lane_too(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    lanes = LANES.format("stage first 600 sleep 600", "stage second 600 sh -c 'exec sleep 600 > pipe'")
+    argv = ["bash", project(tmp_path, lanes) / ".ci/nightly"]
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as run, (tmp_path / "pipe").open() as pipe:
+        run.send_signal(signal.SIGINT)
+        assert pipe.read() == ""
+    assert run.returncode == 130
+
+
 def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> None:
     parts = "stage first 60 true\nstage long 600 sh -c 'echo begun; exec sleep 600'\nstage last 60 true"
     argv = ["bash", project(tmp_path, parts) / ".ci/nightly"]
@@ -72,14 +100,28 @@ def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> No
     assert (run.returncode, results(output)) == (130, [("first", "passed")])
 
 
-@pytest.mark.parametrize("script", [".ci/run", ".ci/nightly"])
+def calls(script: str) -> list[tuple[str, str]]:
+    """Returns the target of each stage that runs make, and the rest of its line."""
+    return re.findall(r"^ *stage .*?\bmake (?:-s )?([a-z][a-z-]*)(.*)", text(script), re.MULTILINE)
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
 def test_a_stage_names_a_target_and_variables_that_the_target_reads(script: str) -> None:
     makefile = text("Makefile").replace("$(SHORT)", "$(QUICK)")
     recipes = dict(re.findall(r"^([a-z-]+):.*##.*\n((?:\t.*\n)*)", makefile, re.MULTILINE))
-    code = re.sub(r"^ *#.*|^.*\becho .*", "", text(script), flags=re.MULTILINE)
-    calls = re.findall(r"(?<!git )\bmake (?:-s )?([a-z][a-z-]*)(.*)", code)
-    assert len(calls) > 20
-    for target, rest in calls:
+    assert len(calls(script)) > 5
+    for target, rest in calls(script):
         assert target in recipes
         for variable in re.findall(r"\b(?!RELAY_)([A-Z]+)=", rest):
             assert f"$({variable})" in recipes[target], f"make {target} does not read {variable}"
+
+
+def test_every_check_and_measurement_is_run_by_a_script() -> None:
+    rare = text("Makefile").partition("\n### Checks of")[2].partition("### Releases")[0]
+    targets = set(re.findall(r"^([a-z-]+):.*##", rare, re.MULTILINE)) | {"test", "test-rest", "test-long", "test-timed"}
+    assert targets - {target for script in SCRIPTS for target, _ in calls(script)} == {"profile"}
+
+
+def test_the_contributors_page_says_when_to_run_each_nightly_part() -> None:
+    named = {part for _, parts in table("CONTRIBUTING.md", "after a change of") for part in inline_code(parts)}
+    assert named == set(re.findall(r"^ *stage ([\w-]+)", text(".ci/nightly"), re.MULTILINE))
