@@ -224,9 +224,10 @@ capture: $(READY) ## check a receiver's copy of captured tables under random wri
 soak: $(READY) ## run MINUTES=10 of load with restarts, and check that nothing is lost and no resource grows; SEED= JSON=1
 	@$(BIN)/python -m tests.stress.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
+# The tests of the database hear no NOTIFY through a pooler, so `poll` would only repeat them.
 pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
 	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) -m 'not timed' \
-		$(if $(ARGS),$(ARGS),tests/system/runtime tests/integration/database) || exit 1; done
+		$(if $(ARGS),$(ARGS),tests/system/runtime $$(test $$how = poll || echo tests/integration/database)) || exit 1; done
 
 ### Measurements (tests/bench)
 

@@ -79,12 +79,14 @@ def pytest_collection() -> Iterator[None]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Sorts the tests into ORDER."""
+    """Sorts the tests into ORDER. With a pooler, it leaves out those that would not go through it."""
 
     def place(item: pytest.Item) -> int:
         tier, folder, *_ = item.path.relative_to(Path(__file__).parent).parts
         return ORDER.get(f"{tier}/{folder}", ORDER.get(tier, 0))
 
+    if POOLER:
+        items[:] = [item for item in items if "pooled" in item.fixturenames]
     items.sort(key=place)
 
 

@@ -53,7 +53,7 @@ def main() -> int:
         binaries(major)  # fetched here, since the other environments have no pip
         started_s = time.monotonic()
         done = subprocess.run(
-            [environment(name, found[name]), "-m", "pytest", "-n", "2", "-q", "-m", "not timed", *arguments.tests],
+            [environment(name, found[name]), "-m", "pytest", "-n", "3", "-q", "-m", "not timed", *arguments.tests],
             cwd=ROOT, env={**os.environ, "RELAY_TEST_POSTGRES": major},
             capture_output=True, text=True, check=False,
         )  # fmt: skip

@@ -28,6 +28,8 @@ SUITE = (
 )
 # These compare generated pages with the wording of the pinned versions.
 PINNED_ONLY = ("--ignore=tests/integration/cli/test_manual.py", "--ignore=tests/unit/config/test_reference.py")
+# These count PostgreSQL's pages, which no dependency changes.
+ONLY_SQL = ("--ignore-glob=*plans.py", "--ignore-glob=*_cost.py")
 
 
 def uv(*arguments: str | Path) -> None:
@@ -83,7 +85,7 @@ def main() -> int:
     failed = []
     for which in [arguments.only] if arguments.only else RESOLUTIONS:
         pytest = [environment(which), "-m", "pytest", "-q", "-n", arguments.workers, "-m", "not long and not timed"]
-        if subprocess.run([*pytest, *PINNED_ONLY, *arguments.tests], cwd=ROOT, check=False).returncode != 0:
+        if subprocess.run([*pytest, *PINNED_ONLY, *ONLY_SQL, *arguments.tests], cwd=ROOT, check=False).returncode != 0:
             failed.append(which)
     print(f"failed with the {' and the '.join(failed)} versions" if failed else "passed")
     return 1 if failed else 0
