@@ -3,9 +3,11 @@
 import contextlib
 import gc
 import os
+import shutil
 import signal
 import socket
 import sys
+import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import count
 from pathlib import Path
@@ -40,6 +42,7 @@ POOLER = os.environ.get("RELAY_TEST_POOLER")
 #: polls until the session ends.
 ORDER = {"system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
 
+MEMORY = Path("/dev/shm")
 EMPTY = (Path(__file__).parent / "support/empty.sql").read_bytes()
 
 Connection = psycopg.AsyncConnection[TupleRow]
@@ -110,9 +113,26 @@ def _templates_compiled_once() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def sandbox() -> Iterator[Sandbox]:
-    """A folder and child processes that end with the session, and with a killed pytest too."""
-    with Sandbox() as sandbox:
+    """A folder and child processes that end with the session, and with a killed pytest too.
+
+    The folder is in memory if there is room, because a disk can take a minute to delete the files of the databases.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        if _has_room(MEMORY):
+            patch.setattr(tempfile, "tempdir", str(MEMORY))
+        sandbox = Sandbox()
+    with sandbox:
         yield sandbox
+
+
+def _has_room(folder: Path) -> bool:
+    """Whether the folder can hold the databases of several workers, and a copy of PostgreSQL's programs."""
+    return (
+        sys.platform == "linux"
+        and os.access(folder, os.W_OK)
+        and not os.statvfs(folder).f_flag & os.ST_NOEXEC
+        and shutil.disk_usage(folder).free > 8 * 2**30
+    )
 
 
 @pytest.fixture(scope="session")
