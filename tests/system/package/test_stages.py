@@ -78,13 +78,15 @@ def test_two_lanes_run_at_the_same_time_and_the_second_can_fail_the_run(tmp_path
     assert done.returncode != 0
 
 
-def test_ctrl_c_ends_the_part_of_the_second_lane_too(tmp_path: Path) -> None:
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_ends_the_second_lane_too_and_prints_its_output(tmp_path: Path, number: signal.Signals) -> None:
     os.mkfifo(tmp_path / "pipe")
     lanes = LANES.format("stage first 600 sleep 600", "stage second 600 sh -c 'exec sleep 600 > pipe'")
     argv = ["bash", project(tmp_path, lanes) / ".ci/nightly"]
-    with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as run, (tmp_path / "pipe").open() as pipe:
-        run.send_signal(signal.SIGINT)
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as run, (tmp_path / "pipe").open() as pipe:
+        run.send_signal(number)
         assert pipe.read() == ""
+        assert "--- second: " in run.communicate()[0]
     assert run.returncode == 130
 
 
