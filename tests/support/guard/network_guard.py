@@ -1,12 +1,14 @@
 """Keeps the tests away from other hosts, so that even a broken egress policy would send no packet to one.
 
 A process can connect only to loopback addresses, and no name but `localhost` resolves. In a network namespace that the
-tests have created, which has no route out, it can reach everything. The guard covers Python's sockets, uvloop and
-psycopg, and follows into every Python that the process starts, except pip. It cannot see programs in other languages.
+tests have created, which has no route out, it can reach everything. The guard covers Python's sockets, and the
+connections of uvloop and psycopg. PYTHONPATH takes it into every Python that `subprocess` starts, except pip. It cannot
+see a program in another language, or a Python that ignores PYTHONPATH.
 
 The variable NETWORK_GUARD_FOLDER can name a folder with these files, which are read whenever they are needed:
 
 - `names.json` has a list of results for each name, which take turns. Each result is a list of addresses.
+  A name without results goes to the system's resolver, for a test that makes the resolver hang before it asks anybody.
 - `ports.json` lists the only ports that may be connected to, at 127.0.0.1.
 - `refused` is written by the guard, with a line for each address that it has refused.
 
@@ -28,6 +30,8 @@ FOLDER = Path(__file__).parent
 SETTINGS = "NETWORK_GUARD_FOLDER"
 REFUSAL = "refused by the tests' network guard"
 _MACHINE = "NETWORK_GUARD_MACHINE"
+# These pass without a look-up of the guard's own, which would add to what a benchmark measures.
+_PLAINLY_LOCAL = ("127.0.0.1", b"127.0.0.1", "localhost", b"localhost")
 
 
 def _namespace() -> str:
@@ -65,8 +69,13 @@ def _addresses(host: str | bytes, family: int = 0) -> list[str]:
     return [entry[4][0] for entry in _socket.getaddrinfo(host, None, family, _socket.SOCK_STREAM, 0, flags)]
 
 
+def _listed(host: str | bytes | None) -> tuple[str, list[list[str]] | None]:
+    name = (host.decode() if isinstance(host, bytes) else host or "").rstrip(".")
+    return name, (_setting("names.json") or {}).get(name)
+
+
 def _check_name(host: str | bytes | None) -> None:
-    if host and host not in ("127.0.0.1", b"127.0.0.1"):
+    if host and host not in _PLAINLY_LOCAL and _listed(host)[1] != []:
         try:
             _addresses(host)
         except OSError:
@@ -79,7 +88,7 @@ def _check_address(host: str, port: int | str, family: int = 0) -> None:
     if ports is not None:
         allowed = host == "127.0.0.1" and int(port) in ports
     else:
-        allowed = host in ("127.0.0.1", "") or _namespace() != _machine
+        allowed = not host or host in _PLAINLY_LOCAL or _namespace() != _machine
         allowed = allowed or all(map(is_loopback, _addresses(host, family)))
     if not allowed:
         if SETTINGS in os.environ:
@@ -89,22 +98,34 @@ def _check_address(host: str, port: int | str, family: int = 0) -> None:
 
 
 def _guard_socket(socket: ModuleType) -> None:
-    def checked(method: Callable[..., Any]) -> Callable[..., Any]:
+    _guard_resolver(socket)
+
+    def checked(method: Callable[..., Any], fewest_with_address: int) -> Callable[..., Any]:
         def call(sock: Any, *arguments: Any) -> Any:
-            if sock.family in (socket.AF_INET, socket.AF_INET6):
+            if len(arguments) >= fewest_with_address and sock.family in (socket.AF_INET, socket.AF_INET6):
                 _check_address(*arguments[-1][:2], sock.family)
             return method(sock, *arguments)
 
         return call
 
-    for name in ("connect", "connect_ex", "sendto"):
-        setattr(socket.socket, name, checked(getattr(socket.socket, name)))
+    for name, fewest_with_address in {"connect": 1, "connect_ex": 1, "sendto": 2, "sendmsg": 4}.items():
+        setattr(socket.socket, name, checked(getattr(socket.socket, name), fewest_with_address))
+
+
+def _guard_resolver(socket: ModuleType) -> None:
+    def checked(look_up: Callable[[str], Any]) -> Callable[[str], Any]:
+        def call(host: str) -> Any:
+            _check_name(host)
+            return look_up(host)
+
+        return call
+
+    socket.gethostbyname, socket.gethostbyname_ex = checked(socket.gethostbyname), checked(socket.gethostbyname_ex)
     resolve = socket.getaddrinfo
 
     def getaddrinfo(host: Any, port: Any, *arguments: Any, **hints: Any) -> list[Any]:
-        name = (host.decode() if isinstance(host, bytes) else host or "").rstrip(".")
-        results = (_setting("names.json") or {}).get(name)
-        if results is None:
+        name, results = _listed(host)
+        if not results:
             _check_name(host)
             return resolve(host, port, *arguments, **hints)
         addresses = results[_look_ups[name] % len(results)]

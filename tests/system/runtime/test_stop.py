@@ -16,6 +16,7 @@ from tests.conftest import Connection
 from tests.integration.telemetry.traces.collector import Collector
 from tests.stress.faults.proxy import Proxy
 from tests.support.cases import long_except
+from tests.support.guard import network_guard
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import PATIENCE_S, Installation, Replica
@@ -170,7 +171,8 @@ def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[
         pytest.skip("only glibc reads HOSTALIASES")
     pipe, ends = tmp_path / "aliases", []
     os.mkfifo(pipe)
-    installation.environment["HOSTALIASES"] = str(pipe)
+    (tmp_path / "names.json").write_text('{"hanging": []}')
+    installation.environment |= {"HOSTALIASES": str(pipe), network_guard.SETTINGS: str(tmp_path)}
 
     async def wait() -> None:
         async with asyncio.timeout(PATIENCE_S):

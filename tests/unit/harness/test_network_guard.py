@@ -20,6 +20,7 @@ WAYS = {
     "socket": "import socket; socket.create_connection(('127.0.0.1', {port}))",
     "connect_ex": "import socket; socket.socket().connect_ex(('127.0.0.1', {port}))",
     "datagram": "import socket; socket.socket(type=socket.SOCK_DGRAM).sendto(b'', ('127.0.0.1', {port}))",
+    "sendmsg": "import socket; socket.socket(type=socket.SOCK_DGRAM).sendmsg([], [], 0, ('127.0.0.1', {port}))",
     "asyncio": "import asyncio; asyncio.run(asyncio.open_connection('127.0.0.1', {port}))",
     "uvloop": "import asyncio, uvloop; uvloop.run(asyncio.open_connection('127.0.0.1', {port}))",
     "psycopg": "import psycopg; psycopg.connect(host='127.0.0.1', port={port}, connect_timeout=2)",
@@ -100,6 +101,8 @@ def test_a_name_that_the_system_knows_does_not_resolve() -> None:
         pytest.skip("any other name would need a name server")
     with pytest.raises(socket.gaierror):
         socket.getaddrinfo(names[0], 80)
+    with pytest.raises(socket.gaierror):
+        socket.gethostbyname(names[0])
 
 
 def test_a_child_still_gets_the_sitecustomize_of_its_test(tmp_path: Path) -> None:
