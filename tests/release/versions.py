@@ -29,7 +29,7 @@ SUITE = (
 # These compare generated pages with the wording of the pinned versions.
 PINNED_ONLY = ("--ignore=tests/integration/cli/test_manual.py", "--ignore=tests/unit/config/test_reference.py")
 # These count PostgreSQL's pages, which no dependency changes.
-ONLY_SQL = ("--ignore-glob=*plans.py", "--ignore-glob=*_cost.py")
+ONLY_SQL = ("--ignore-glob=*plans.py", "--ignore-glob=*/database/test_*_cost.py")
 
 
 def uv(*arguments: str | Path) -> None:

@@ -142,7 +142,7 @@ class Receiver:
     listener: socket.socket | None = None
     connections: list[Connection] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
-    _tasks: list[asyncio.Task[None]] = field(default_factory=list, repr=False)
+    _tasks: set[asyncio.Task[None]] = field(default_factory=set, repr=False)
     _stack: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack, repr=False)
 
     def url(self, path: str = "/hook") -> str:
@@ -196,7 +196,14 @@ class Receiver:
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connection = Connection(reader, writer, len(self.connections) + 1)
         self.connections.append(connection)
-        self._tasks.append(asyncio.create_task(self._serve(connection)))
+        task = asyncio.create_task(self._serve(connection))
+        self._tasks.add(task)
+        task.add_done_callback(self._forget)
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled():
+            task.exception()  # a handler may end in any way; its test looks at what the sender saw
+        self._tasks.remove(task)
 
     async def _serve(self, connection: Connection) -> None:
         assert self.handler is not None

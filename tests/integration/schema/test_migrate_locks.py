@@ -31,6 +31,8 @@ async def with_another_tool(dsn):
         await connection.execute(script(await value(connection, "SELECT max(version) FROM outbox.migration")).encode())
 
 
+LOCK_TIMEOUT = "SELECT set_config('lock_timeout', %s, false)"
+patient_and_timed = pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
 both_ways = pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])
 
 
@@ -46,7 +48,8 @@ async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advan
 
 
 @both_ways
-async def test_an_open_producer_inserts_again_while_the_migration_waits(new_database, upgrade):
+@patient_and_timed
+async def test_an_open_producer_inserts_again_while_the_migration_waits(new_database, upgrade, lock_timeout):
     # The next migration alters the sequence that every INSERT reads, and then the table.
     await migrate(new_database, migrations()[: NAMES.index("0012_idle")])
     async with connected(new_database) as producer, connected(new_database) as other:
@@ -56,16 +59,17 @@ async def test_an_open_producer_inserts_again_while_the_migration_waits(new_data
             migrating = asyncio.create_task(upgrade(new_database))
             await until(lambda: value(other, WAITS_FOR, "outbox.job"))
             await insert(producer, destination=None)
-            await other.execute("SET lock_timeout = '1s'")
+            await other.execute(LOCK_TIMEOUT, [lock_timeout])
             await insert(other, destination=None)
         await migrating
         assert await column(other, "SELECT status FROM outbox.job") == ["pending"] * 3
 
 
-async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unrouted(copy):
+@patient_and_timed
+async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unrouted(copy, lock_timeout):
     async with connected(copy) as report, connected(copy) as producer:
         await subscribe(producer, "shop", "*")
-        await producer.execute("SET lock_timeout = '1s'")
+        await producer.execute(LOCK_TIMEOUT, [lock_timeout])
         async with report.transaction():
             await report.execute("TABLE outbox.destination")
             alter = following("ALTER TABLE outbox.destination ADD COLUMN note text;")

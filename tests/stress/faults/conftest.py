@@ -22,7 +22,7 @@ _OBSERVED = pytest.StashKey[list[str]]()
 
 def pytest_configure(config: pytest.Config) -> None:
     """Names the marker of the faults in the short form."""
-    config.addinivalue_line("markers", "quick: also in the short form, for every change")
+    config.addinivalue_line("markers", "quick: also in the short form, QUICK=1")
 
 
 @pytest.fixture

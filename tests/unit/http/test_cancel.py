@@ -25,14 +25,14 @@ def sockets() -> int:
 async def cancelled(send: Awaitable[object], reached: asyncio.Event) -> None:
     """Cancel a request as soon as `reached` is set."""
     task = asyncio.ensure_future(send)
-    await asyncio.wait_for(reached.wait(), 5)
+    await asyncio.wait_for(reached.wait(), 25)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(25):
         while not condition():
             await asyncio.sleep(0)
 

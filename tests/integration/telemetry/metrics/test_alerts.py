@@ -482,8 +482,11 @@ async def test_a_clock_that_differs_makes_its_alert_fire(tmp_path: Path, install
     (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() + 600\n")
     installation.environment["PYTHONPATH"] += f":{tmp_path}"
     installation.configure({"shop": {"url": "http://127.0.0.1:1/"}})
+    began_s = time.monotonic()
     replica = await installation.start()
-    assert 599 < (await replica.event("clock_differs"))["ahead_of_database_s"] < 601
+    ahead_s = (await replica.event("clock_differs"))["ahead_of_database_s"]
+    # A comparison of the clocks is off by no more than the time that it took.
+    assert ahead_s == pytest.approx(600, abs=time.monotonic() - began_s)
     first, since_s = await web.scrape(), time.monotonic()
     seen = await course(web, lambda s: s.value("relay_clock_offset_seconds") > 599, first, since_s)
     assert await firing(tmp_path, seen.series(lambda _: False), {"RelayClockDiffers"}, among="RelayClockDiffers") == ""
