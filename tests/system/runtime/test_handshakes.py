@@ -1,11 +1,15 @@
 """A replica whose requests wait in line for their TLS handshakes."""
 
+import asyncio
+import contextlib
 import datetime as dt
 import re
+import signal
+import time
 from collections.abc import AsyncIterator
+from http.client import HTTPConnection
 from pathlib import Path
 
-import httpx
 import pytest
 
 from relay.http.tls_context import why_slow
@@ -13,7 +17,7 @@ from tests.conftest import Connection
 from tests.support import receiver as raw
 from tests.support.endpoints import KEY, SECTION
 from tests.support.ports import free_port
-from tests.support.replica import Installation, Replica
+from tests.support.replica import PATIENCE_S, Installation, Replica
 from tests.support.table import value
 from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import Authority
@@ -36,12 +40,17 @@ class Storm:
         await answer_and_close(connection)
         self.requests += 1
 
-    async def until(self, metric: str, least: int) -> None:
-        async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
-            while True:
-                page = (await client.get(f"http://127.0.0.1:{self.port}/metrics")).text
-                if sum(map(float, re.findall(rf"^{metric}\S* (\S+)$", page, re.MULTILINE))) >= least:
-                    return
+    def stop_when_in_line(self, least: int) -> None:
+        """Sends SIGTERM as soon as so many requests wait. It runs in a thread, since the receiver fills the loop."""
+        give_up = time.monotonic() + PATIENCE_S
+        while time.monotonic() < give_up:
+            with contextlib.closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as web:
+                web.request("GET", "/metrics")
+                page = web.getresponse().read().decode()
+            if sum(map(float, re.findall(r"^relay_handshakes_waiting\S* (\S+)$", page, re.MULTILINE))) >= least:
+                self.replica.signal(signal.SIGTERM)
+                return
+        pytest.fail(f"{least} requests were never in line")
 
 
 @pytest.fixture
@@ -59,14 +68,13 @@ async def storm(installation: Installation, connection: Connection, tmp_path: Pa
 
 
 async def test_a_stop_releases_the_jobs_in_line_uncharged_and_unsent(storm: Storm, connection: Connection) -> None:
-    await storm.until("relay_handshakes_total", 1)
-    await storm.until("relay_handshakes_waiting", 200)
-    assert await storm.replica.stop() == 0
+    await asyncio.to_thread(storm.stop_when_in_line, 200)
+    assert await storm.replica.ended() == 0
     done = await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'done'")
     released = await value(
         connection, "SELECT count(*) FROM outbox.job WHERE status = 'pending' AND attempts = 0 AND claims > 0"
     )
-    assert done == storm.requests
+    assert done == storm.requests > 0
     assert released > 0
     assert await value(connection, "SELECT sum(attempts) FROM outbox.job") == done
     # The stop is no shortage. A machine that stands still for longer than a request may wait does cause one.
