@@ -136,8 +136,16 @@ async def changes(connection: Connection) -> list[tuple[int, str | None, str, st
 
 
 @pytest.mark.usefixtures("log")
-@pytest.mark.parametrize("role", ["plain", "repeatable_read"], indirect=True)
-@pytest.mark.parametrize("producers", [1, 3])
+@pytest.mark.parametrize(
+    ("role", "producers"),
+    [
+        ("plain", 1),
+        ("repeatable_read", 3),
+        pytest.param("plain", 3, marks=pytest.mark.long),
+        pytest.param("repeatable_read", 1, marks=pytest.mark.long),
+    ],
+    indirect=["role"],
+)
 @pytest.mark.parametrize("seed", long_except([1, 2], 1))
 async def test_concurrent_replicas_finish_every_lane_in_order(
     replica: Callable[..., Awaitable[Store]], jobs: Jobs, database: str, seed: int, producers: int
