@@ -171,8 +171,8 @@ identity-cost: $(READY) ## compare the CPU time of a request with each kind of a
 matrix: $(READY) ## run the database tests once on each PostgreSQL from 14 to 18 and with each Python on this machine; MAJORS= ARGS=
 	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
 
-versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; ONLY=lowest ARGS=
-	@$(BIN)/python -m tests.release.versions --workers $(WORKERS) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
+versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; QUICK=1 ONLY=lowest ARGS=
+	@$(BIN)/python -m tests.release.versions --workers $(WORKERS) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
 
 ### Load and faults (tests/stress)
 

@@ -26,6 +26,20 @@ SUITE = (
     "system/credentials",
     "system/runtime",
 )
+# For --quick: enough to call each dependency. The rest of SUITE makes the same calls for further commands and features.
+QUICK = (
+    "unit/config",
+    "unit/http",
+    "integration/cli/test_faults.py",
+    "integration/cli/test_status.py",
+    "integration/database",
+    "integration/telemetry/traces",
+    "integration/web",
+    "system/credentials",
+    "system/runtime/test_delivery.py",
+    "system/runtime/test_outage.py",
+    "system/runtime/test_stop.py",
+)
 # These compare generated pages with the wording of the pinned versions.
 PINNED_ONLY = ("--ignore=tests/integration/cli/test_manual.py", "--ignore=tests/unit/config/test_reference.py")
 # These count PostgreSQL's pages, which no dependency changes.
@@ -80,12 +94,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.release.versions", description=__doc__)
     parser.add_argument("--only", choices=RESOLUTIONS)
     parser.add_argument("--workers", default="0")
-    parser.add_argument("--tests", nargs="+", default=[f"tests/{each}" for each in SUITE])
+    parser.add_argument("--quick", action="store_true")
+    parser.add_argument("--tests", nargs="+")
     arguments = parser.parse_args()
+    tests = arguments.tests or [f"tests/{each}" for each in (QUICK if arguments.quick else SUITE)]
     failed = []
     for which in [arguments.only] if arguments.only else RESOLUTIONS:
         pytest = [environment(which), "-m", "pytest", "-q", "-n", arguments.workers, "-m", "not long and not timed"]
-        if subprocess.run([*pytest, *PINNED_ONLY, *ONLY_SQL, *arguments.tests], cwd=ROOT, check=False).returncode != 0:
+        if subprocess.run([*pytest, *PINNED_ONLY, *ONLY_SQL, *tests], cwd=ROOT, check=False).returncode != 0:
             failed.append(which)
     print(f"failed with the {' and the '.join(failed)} versions" if failed else "passed")
     return 1 if failed else 0
