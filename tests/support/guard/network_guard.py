@@ -154,20 +154,36 @@ def _guard_uvloop(uvloop: ModuleType) -> None:
 
 
 def _guard_psycopg(psycopg: ModuleType) -> None:
-    """libpq connects without Python's sockets. psycopg has resolved the host, and calls this for each address."""
-    connect = psycopg.BaseConnection._connect_gen.__func__
+    """libpq connects without Python's sockets. psycopg looks names up itself, so only addresses are left to check."""
+    import ipaddress  # noqa: PLC0415
+
+    def check(conninfo: str, options: dict[str, Any]) -> None:
+        try:
+            found = psycopg.conninfo.conninfo_to_dict(conninfo) | options
+        except (psycopg.Error, ValueError):
+            return  # `connect` fails in the same way
+        hosts = [found.get(key) or os.environ.get(f"PG{key.upper()}", "") for key in ("hostaddr", "host")]
+        for host in str(hosts[0] or hosts[1]).split(","):
+            try:
+                ipaddress.ip_address(host)
+                _check_address(host, found.get("port") or 5432)
+            except ValueError:
+                continue
+            except OSError as error:
+                raise psycopg.OperationalError(f"connection to {host} failed: {error.strerror}") from None
+
+    connect, connect_async = psycopg.Connection.connect.__func__, psycopg.AsyncConnection.connect.__func__
 
     def checked(cls: type, conninfo: str = "", **options: Any) -> Any:
-        found = psycopg.conninfo.conninfo_to_dict(conninfo)
-        host = found.get("hostaddr") or found.get("host") or os.environ.get("PGHOSTADDR") or "/"
-        try:
-            if not host.startswith(("/", "@")):
-                _check_address(host, found.get("port") or 5432)
-        except OSError as error:
-            raise psycopg.OperationalError(f"connection to {host} failed: {error.strerror}") from None
-        return (yield from connect(cls, conninfo, **options))
+        check(conninfo, options)
+        return connect(cls, conninfo, **options)
 
-    psycopg.BaseConnection._connect_gen = classmethod(checked)
+    async def checked_async(cls: type, conninfo: str = "", **options: Any) -> Any:
+        check(conninfo, options)
+        return await connect_async(cls, conninfo, **options)
+
+    psycopg.Connection.connect, psycopg.AsyncConnection.connect = classmethod(checked), classmethod(checked_async)
+    psycopg.connect = psycopg.Connection.connect
 
 
 def _guard_subprocess(subprocess: ModuleType) -> None:

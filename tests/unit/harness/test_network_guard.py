@@ -24,6 +24,7 @@ WAYS = {
     "asyncio": "import asyncio; asyncio.run(asyncio.open_connection('127.0.0.1', {port}))",
     "uvloop": "import asyncio, uvloop; uvloop.run(asyncio.open_connection('127.0.0.1', {port}))",
     "psycopg": "import psycopg; psycopg.connect(host='127.0.0.1', port={port}, connect_timeout=2)",
+    "async": "import asyncio, psycopg; asyncio.run(psycopg.AsyncConnection.connect('host=127.0.0.1 port={port}'))",
 }
 # Connects only in a new network namespace without devices, which no packet can leave. The second time, the guard takes
 # that namespace for the machine's.
