@@ -1,6 +1,7 @@
 """Producers, two replicas, a receiver and a PostgreSQL of their own; and the oracle that judges what a fault did."""
 
 import asyncio
+import math
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -77,12 +78,19 @@ class Harness:
             )
             await asyncio.sleep(0.02)
 
-    async def judged(self) -> oracle.Verdict:
-        """Stops the producers, waits until nothing moves and asks the oracle; its verdict, which names no fault."""
+    async def judged(self, *, closes_lost: bool = False) -> oracle.Verdict:
+        """Stops the producers, waits until nothing moves and asks the oracle; its verdict, which names no fault.
+
+        With `closes_lost`, the fault may have kept the receiver from hearing that a replica gave a request up. Such a
+        request counts as open only until its deadline.
+        """
         for producer in self.producers:
             producer.stopping = True
         self.receiver.calm = True
         await drained(self.dsn, redrives=True)
+        if closes_lost:
+            for each in self.receiver.arrivals:
+                each.closed_s = min(each.closed_s or math.inf, each.began_s + DEADLINE_S)
         verdict = oracle.Verdict(seed=0, healed=self.fleet.events("lane_healed"))
         async with self.connected() as connection:
             [verdict.in_flight_at_kills] = await (await connection.execute(_UNANSWERED)).fetchone() or (0,)

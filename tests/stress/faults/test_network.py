@@ -45,14 +45,14 @@ BEFORE_TRANSACTION_TIMEOUT = {"14", "15", "16"}
 
 
 async def survives(
-    fault: AbstractContextManager[None], lasts_s: float, running: Harness, report: Report, within_s: float
+    fault: AbstractContextManager[None], lasts_s: float, running: Harness, report: Report, within_s: float, **how: bool
 ) -> None:
     """Jobs flow again within so long after the fault, and nothing is lost by it."""
     await running.flows()
     with fault:
         await asyncio.sleep(lasts_s)
     recovery_s = await running.recovers(within_s=within_s)
-    report(await running.judged(), recovery_s, within_s)
+    report(await running.judged(**how), recovery_s, within_s)
 
 
 @faults(quick="partition_longer_than_a_lease")
@@ -66,7 +66,8 @@ async def test_nothing_is_lost_between_the_relay_and_postgresql(
 async def test_nothing_is_lost_between_the_relay_and_its_receivers(
     lasts_s: float, fault: Fault, running: Harness, report: Report
 ) -> None:
-    await survives(fault(Wire("127.0.0.1", running.receiver.port)), lasts_s, running, report, RECEIVER_BACK_S)
+    wire = Wire("127.0.0.1", running.receiver.port)
+    await survives(fault(wire), lasts_s, running, report, RECEIVER_BACK_S, closes_lost=True)
 
 
 async def test_nothing_is_lost_when_database_connections_go_silent(
@@ -94,7 +95,7 @@ async def test_nothing_is_lost_when_receiver_connections_go_silent(
             proxy.silence()
         assert proxy.silenced >= 5 * len(REPLICAS)
         recovery_s = await running.recovers(within_s=RECEIVER_BACK_S)
-        report(await running.judged(), recovery_s, RECEIVER_BACK_S)
+        report(await running.judged(closes_lost=True), recovery_s, RECEIVER_BACK_S)
 
 
 @pytest.mark.parametrize("lost", ["commit", pytest.param("reply", marks=pytest.mark.quick), "reply_with_error"])
