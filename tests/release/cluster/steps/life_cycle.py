@@ -46,8 +46,8 @@ async def upgrade_from_release(it: Installation) -> None:
     await it.rolled_out()
     assert {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in await it.pods()} == {commit}
     await it.traffic.caught_up()
-    # The release's chart has no hook that warns of the added destination, so the page has the operator check.
-    assert "registered, not configured: archive" in await it.type(CHECK)
+    # No replica of the release has the added destination, so its check fails and names the remedy.
+    assert "relay sync --retire archive" in await it.terminal.refused(it.documented(CHECK))
     await it.terminal.run(it.documented("--retire audit").replace("audit", "archive"))
     assert await it.registered() == {"billing"}
     del it.values["destinations"]["archive"]
