@@ -39,6 +39,7 @@ DEADLINE_S = 3.0
 REPLICA = {"lease_s": 12.0, "drain_s": 11.0, "termination_grace_s": 30, "poll_s": 0.5}
 RETENTION = {"done_s": 10.0, "attempt_s": 10.0, "sweep_s": 1.0}
 REDRIVE_EVERY_S = 2.0
+MOST_REDRIVES = 10
 # A run is short beside autovacuum's usual minute.
 SERVER = {"fsync": "off", "autovacuum_naptime": "2s"}
 # No gauge is read in the first part of a run: tables fill up to their retention, processes to what they need.
@@ -69,14 +70,14 @@ async def soak(sandbox: Sandbox, postgres: Postgres, seconds: float, seed: int) 
     runner = await watch.start()
     fleet = Fleet(
         sandbox, dsn, watch.port, [STEADY, *ROLLING],
-        replica=REPLICA, retention=RETENTION, defaults={"deadline_s": DEADLINE_S}, log={"level": "warning"},
+        replica=REPLICA, retention=RETENTION, defaults={"deadline_s": DEADLINE_S},
     )  # fmt: skip
     await fleet.sync()
     for name in fleet.names:
         await fleet.start(name)
     await _load(dsn, fleet, run, seconds, seed)
     watch.calm = True
-    await drained(dsn, redrives=True)
+    await _drain(dsn)
     await runner.cleanup()
     await _judge(dsn, fleet, watch, run)
     trends = gauges.trends(run.readings)
@@ -101,6 +102,14 @@ async def _load(dsn: str, fleet: Fleet, run: Run, seconds: float, seed: int) -> 
     for name in fleet.names:
         if not fleet.alive(name):
             await fleet.start(name)
+
+
+async def _drain(dsn: str) -> None:
+    """A poisoned job that waited behind a dead one dies only after the redrive, and needs a redrive of its own."""
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        for _ in range(MOST_REDRIVES):
+            if not await drained(dsn, redrives=True) or not await dead(connection):
+                return
 
 
 async def _roll(fleet: Fleet, run: Run, every_s: float) -> None:
@@ -140,6 +149,7 @@ async def _judge(dsn: str, fleet: Fleet, watch: Watch, run: Run) -> None:
         await ledger.execute(b"SELECT job_id FROM chaos.ledger")
         lost = [job_id async for [job_id] in ledger if not watch.accepted(job_id)]
     broken = {
+        "no replica was restarted": not run.restarts,
         f"committed and never accepted: {len(lost)} jobs, as {lost[:5]}": lost,
         f"{watch.inversions} arrived after a later job of their entity": watch.inversions,
         f"{watch.overlaps} were being answered when a later job of their entity began": watch.overlaps,
