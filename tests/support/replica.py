@@ -14,7 +14,7 @@ from typing import Any
 
 from relay.local.sandbox import Sandbox
 from tests.support.command import Forked, can_fork, read_pipe, run_relay
-from tests.support.configuration import merged, write
+from tests.support.configuration import Groups, merged, write
 from tests.support.program import Done, Program, environment_with
 
 SECRET = "whsec_" + "QUJD" * 8
@@ -89,6 +89,8 @@ class Installation:
         self.dsn = dsn
         #: Whether every process starts as `python -m relay`, for a test of the start itself.
         self.fresh = fresh
+        #: Settings that `configure` adds to each configuration.
+        self.groups: Groups = {}
         self.replicas: list[Replica] = []
         #: What the commands printed.
         self.said: list[str] = []
@@ -101,6 +103,7 @@ class Installation:
 
     def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
         """Writes the configuration. Retries come soon and timeouts late, unless `groups` says otherwise."""
+        groups = merged(self.groups, groups)
         usual: dict[str, dict[str, object]] = {
             "database": {} if "databases" in groups else {"dsn": self.dsn},
             "replica": {"lease_s": 90, "drain_s": 80, "termination_grace_s": 90, "poll_s": 0.5},

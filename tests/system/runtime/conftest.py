@@ -1,14 +1,16 @@
 """Replicas as real processes, with the tests' PostgreSQL and a receiver on a real socket."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import POOLER
+from tests.conftest import POOLER, Connection
+from tests.support.configuration import serving
 from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.replica import Installation
+from tests.system.runtime.modes import MODES, NAME, SLEEPING, Mode
 
 
 @pytest.fixture
@@ -24,3 +26,18 @@ async def installation(sandbox: Sandbox, tmp_path: Path, database: str, pooled: 
     for replica in installation.replicas:
         print(*replica.events[-30:], sep="\n")  # noqa: T201
     await installation.close()
+
+
+@pytest.fixture(params=MODES)
+def mode(
+    request: pytest.FixtureRequest,
+    installation: Installation,
+    connection: Connection,
+    several: Callable[..., dict[str, str]],
+) -> Mode:
+    """Lets `installation` serve its database alone, then beside an idle one, and then as one that sleeps."""
+    if request.param == "several":
+        installation.groups = serving({**several("idle"), NAME: installation.dsn})
+    elif request.param == "sleeping":
+        installation.groups = {"database": SLEEPING}
+    return Mode(request.param, connection)

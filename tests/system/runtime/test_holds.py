@@ -6,12 +6,13 @@ from tests.conftest import Connection
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.replica import Installation
 from tests.support.table import counts, rows, until, value
+from tests.system.runtime.modes import Mode
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 
 
 async def test_a_410_pauses_the_destination_until_resume(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def gone(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=410 if arrival.path == "/gone" else 204)
@@ -38,6 +39,7 @@ async def test_a_410_pauses_the_destination_until_resume(
     assert receiver.arrivals[-1].path == "/fine"
     assert len(receiver.arrivals) == sent + 1
 
+    await mode.rest()
     receiver.answer = accept
     resumed = await installation.command("resume", "gone")
     assert (resumed.code, resumed.error) == (0, "")
@@ -47,7 +49,7 @@ async def test_a_410_pauses_the_destination_until_resume(
 
 
 async def test_a_retry_after_holds_the_destination_and_charges_one_job(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def busy_at_first(_arrival: Arrival) -> web.StreamResponse:
         if len(receiver.arrivals) == 1:
@@ -58,6 +60,8 @@ async def test_a_retry_after_holds_the_destination_and_charges_one_job(
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 1}})
     await installation.start()
     await connection.execute(INSERT, ("shop", 10))
+    await receiver.wait_for(1)
+    await mode.rest()
     first, *others = await receiver.wait_for(11)
     assert first.ended is not None
     assert min(arrival.started for arrival in others) - first.ended >= 2.0
@@ -68,7 +72,7 @@ async def test_a_retry_after_holds_the_destination_and_charges_one_job(
 
 
 async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(500)
     # Failed jobs are not retried within this test.
@@ -83,6 +87,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
     # Ten failures open the breaker. A few more requests were in flight, and each probe costs one job an attempt.
     assert 10 <= failed < 40
 
+    await mode.rest()
     receiver.answer = accept
     await until(
         connection,
@@ -96,7 +101,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
 
 
 async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def busy(_arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=503, headers={"Retry-After": "3600"})
@@ -108,8 +113,40 @@ async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
     await connection.execute(INSERT, ("shop", 20))
     await until(connection, "SELECT count(*) > 0 FROM outbox.job WHERE attempts > 0 AND run_at > now()")
     await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
+    await mode.rest()
     receiver.answer = accept
-    retried = await installation.command("job", "retry", "--destination", "shop", "--yes")
+    retried = await installation.command("job", "retry", "--destination", "shop", "--yes", *mode.option)
     assert (retried.code, retried.error) == (0, "")
     assert (await installation.command("resume", "--now", "shop")).code == 0
     await until(connection, "SELECT count(*) = 20 FROM outbox.job WHERE status = 'done'")
+
+
+async def test_an_operators_pause_holds_the_destination_until_resume(
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
+) -> None:
+    installation.configure({name: {"url": receiver.url(f"/{name}")} for name in ("shop", "fine")})
+    assert (await installation.command("sync")).code == 0
+    await installation.start()
+    assert (await installation.command("pause", "shop")).code == 0
+    await connection.execute(INSERT, ("shop", 5))
+    await connection.execute(INSERT, ("fine", 1))
+    await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'fine'")
+    await mode.rest()
+    assert [arrival.path for arrival in receiver.arrivals] == ["/fine"]
+
+    assert (await installation.command("resume", "shop")).code == 0
+    await until(connection, "SELECT count(*) = 6 FROM outbox.job WHERE status = 'done' AND attempts = 1")
+
+
+async def test_failures_in_a_row_open_the_breaker_although_they_come_one_by_one(
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
+) -> None:
+    receiver.answer = status(500)
+    installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 600, "cap_s": 600}}})
+    replica = await installation.start()
+    for number in (4, 8, 10):
+        await mode.rest()
+        assert replica.logged("breaker_opened") == []
+        await connection.execute(INSERT, ("shop", number - len(receiver.arrivals)))
+        await receiver.wait_for(number)
+    await replica.event("breaker_opened", destination="shop")

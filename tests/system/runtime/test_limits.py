@@ -1,6 +1,7 @@
 """The limits of one destination: its slots, those for retries, its rate, and the growing window after an outage."""
 
 import asyncio
+import time
 
 import pytest
 from aiohttp import web
@@ -9,6 +10,7 @@ from tests.conftest import Connection
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.replica import Installation
 from tests.support.table import until, value
+from tests.system.runtime.modes import Mode
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 RETRIES = 3_000
@@ -53,7 +55,7 @@ async def test_thousands_of_due_retries_hardly_delay_a_new_job(
 
 
 async def test_a_recovering_receiver_gets_gradually_more_requests(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(503)
     soon = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.05}
@@ -65,6 +67,7 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
     await until(
         connection, "SELECT count(*) FILTER (WHERE status = 'running') = 0 AND max(attempts) > 0 FROM outbox.job"
     )
+    await mode.rest()
     open_now = answered = most = 0
     together: list[tuple[int, int]] = []
     full = asyncio.Event()
@@ -91,6 +94,7 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
     assert most == 32
 
 
+@pytest.mark.usefixtures("mode")
 async def test_a_destination_that_hangs_uses_only_its_own_slots(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
@@ -121,6 +125,7 @@ async def test_a_destination_that_hangs_uses_only_its_own_slots(
     await until(connection, "SELECT count(*) = 200 FROM outbox.job WHERE destination = 'hanging' AND status = 'done'")
 
 
+@pytest.mark.usefixtures("mode")
 async def test_two_replicas_send_twice_as_many_requests_at_once(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
@@ -139,3 +144,17 @@ async def test_two_replicas_send_twice_as_many_requests_at_once(
     assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'running'") == 6
     advance.set()
     await until(connection, "SELECT count(*) = 50 FROM outbox.job WHERE status = 'done'")
+
+
+async def test_a_rate_holds_however_long_the_pauses_between_its_requests_are(
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
+) -> None:
+    installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 1}})
+    await installation.start()
+    began_s = time.monotonic()
+    await connection.execute(INSERT, ("shop", 3))
+    await receiver.wait_for(1)
+    await mode.rest()
+    arrivals = await receiver.wait_for(3)
+    # A busy machine can only lower the rate.
+    assert len(arrivals) <= 1 + (arrivals[-1].started - began_s)

@@ -8,6 +8,7 @@ from itertools import cycle
 from pathlib import Path
 
 import httpx
+import pytest
 from aiohttp import web
 from standardwebhooks import Webhook, WebhookVerificationError
 
@@ -16,6 +17,7 @@ from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, accept, keep_answering, receiving, status
 from tests.support.replica import SECRET, Installation, Replica
 from tests.support.table import counts, rows, until, value
+from tests.system.runtime.modes import Mode
 from tests.unit.http.test_tls import Authority
 
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
@@ -44,7 +46,7 @@ async def reloaded(replica: Replica, *changed: str) -> None:
 
 
 async def test_a_rotated_secret_is_used_without_a_signal(
-    installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
+    installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path, mode: Mode
 ) -> None:
     file = tmp_path / "secret"
     file.write_text(SECRET)
@@ -52,6 +54,7 @@ async def test_a_rotated_secret_is_used_without_a_signal(
     replica = await installation.start()
     await connection.execute(ONE)
     [before] = await receiver.wait_for(1)
+    await mode.rest()
     file.write_text(ROTATED)
     await replica.event("configuration_read", changed=["destinations.shop.secrets"])
     await connection.execute(ONE)
@@ -82,6 +85,7 @@ async def test_a_configmap_whose_symlink_is_swapped_is_reloaded(
     assert [arrival.path for arrival in await receiver.wait_for(2)] == ["/old", "/new"]
 
 
+@pytest.mark.usefixtures("mode")
 async def test_the_next_attempt_trusts_a_replaced_authority(
     installation: Installation, connection: Connection, tmp_path: Path
 ) -> None:
@@ -102,6 +106,7 @@ async def test_the_next_attempt_trusts_a_replaced_authority(
         await until(connection, "SELECT status = 'done' FROM outbox.job")
 
 
+@pytest.mark.usefixtures("mode")
 async def test_an_invalid_file_is_refused_and_the_old_one_stays_in_use(
     installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
 ) -> None:
@@ -193,6 +198,7 @@ async def test_a_deadline_longer_than_the_current_lease_is_refused(
     assert "destinations.shop.deadline_s: 100 s + 5 s must be less than replica.lease_s, 90 s" in refused["why"]
 
 
+@pytest.mark.usefixtures("mode")
 async def test_a_removed_destination_finishes_its_open_requests_only(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
@@ -229,6 +235,7 @@ async def test_a_removed_destination_finishes_its_open_requests_only(
     assert replica.logged("job_reclaimed") == []
 
 
+@pytest.mark.usefixtures("mode")
 async def test_changes_under_load_lose_and_reorder_nothing(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
@@ -273,7 +280,7 @@ async def test_changes_under_load_lose_and_reorder_nothing(
 
 
 async def test_a_changed_destination_keeps_its_retry_after(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(503, Retry_After="3600")
     installation.configure({"shop": {"url": receiver.url()}})
@@ -281,6 +288,7 @@ async def test_a_changed_destination_keeps_its_retry_after(
     await connection.execute(ONE)
     await receiver.wait_for(1)
     await until(connection, "SELECT status = 'pending' FROM outbox.job")
+    await mode.rest()
     receiver.answer = accept
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": 3}, "mail": {"url": receiver.url("/mail")}}
