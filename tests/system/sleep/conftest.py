@@ -20,6 +20,9 @@ async def site(sandbox, tmp_path, proxy, receiver):
     installation = Installation(sandbox, tmp_path, "")
     async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
         yield Site(installation, proxy, receiver, client)
+    # pytest shows this for a failed test, whose timeout alone would not say what the replicas did.
+    for replica in installation.replicas:
+        print(*replica.events[-30:], sep="\n")  # noqa: T201
     await installation.close()
 
 

@@ -2,19 +2,23 @@
 
 import asyncio
 import json
+import signal
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import httpx
 from aiohttp import web
 
-from tests.support.configuration import SINGLE, merged, serving
-from tests.support.databases import dbname, run
+from tests.integration.telemetry.metrics.scrape import Scrape
+from tests.support.configuration import SINGLE, merged, serving, write
+from tests.support.databases import connected, dbname, run
 from tests.support.endpoints import enable
 from tests.support.ports import free_port, listens
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Event, Installation, Replica
+from tests.support.table import until
 from tests.system.sleep.proxy import Counting
 
 TOKEN = "the-token-that-only-wakes"
@@ -23,6 +27,8 @@ NEVER_S = 30_000_000
 SLEEP_AFTER_S = 0.2
 RETRY_S = 1.5
 PATIENCE_S = 30
+#: As the group `database`, no database sleeps.
+SLEEPLESS = {"sleep_after_s": None}
 
 INSERT = """INSERT INTO outbox.job (topic, entity_key, tenant, max_attempts, run_at, payload)
             VALUES (%s, %s, %s, %s, now() + make_interval(secs => %s), %s)"""
@@ -72,8 +78,13 @@ class Site:
         self._client = client
         receiver.answer = self._answer
 
-    async def configure(self, dsns: Mapping[str, str], **groups: Mapping[str, object]) -> None:
-        """Writes the configuration, with the destination `shop` and endpoints, and syncs it.
+    async def configure(
+        self,
+        dsns: Mapping[str, str],
+        destinations: Mapping[str, Mapping[str, object]] = {},
+        **groups: Mapping[str, object],
+    ) -> None:
+        """Writes the configuration, with the destination `shop`, `destinations` and endpoints, and syncs it.
 
         The loops of an awake database run often, so that one which outlived the waking would soon show.
         """
@@ -89,10 +100,19 @@ class Site:
         }
         content = merged(usual, groups)
         shop = {"url": self.receiver.url(), "topics": ["order.*"]}
-        await enable(self.installation, content.pop("endpoints", {}), {"shop": shop}, **content)
+        await enable(self.installation, content.pop("endpoints", {}), merged({"shop": shop}, destinations), **content)
         await eventually(lambda: not self.proxy.open(), "the commands have disconnected")
         self.proxy.links.clear()
         self.proxy.peak = 0
+
+    def change(self, destination: str, **settings: object) -> None:
+        """Changes a destination in the file, and lets the replicas reload it."""
+        file = Path(self.installation.environment["RELAY_CONFIG"])
+        content = json.loads(file.read_text())
+        content["destinations"][destination] |= settings
+        write(file, content)
+        for replica in self.replicas.values():
+            replica.signal(signal.SIGHUP)
 
     async def start(self, name: str = "one") -> Replica:
         """Starts a replica, and waits until it is ready."""
@@ -118,6 +138,9 @@ class Site:
     async def get(self, path: str, replica: str = "one") -> httpx.Response:
         return await self._client.get(f"http://127.0.0.1:{self._ports[replica]}{path}")
 
+    async def metrics(self, replica: str = "one") -> Scrape:
+        return Scrape((await self.get("/metrics", replica)).text)
+
     async def wake(self, database: str, replica: str = "one") -> None:
         url = f"http://127.0.0.1:{self._ports[replica]}/wake/{database}".removesuffix("/")
         answer = await self._client.post(url, headers={"Authorization": f"Bearer {TOKEN}"})
@@ -136,12 +159,13 @@ class Site:
         tenant: str | None = None,
         max_attempts: int | None = None,
         after_s: float = 0,
+        topic: str = "order.paid",
         **behaviour,
     ) -> Job:
-        """Inserts a job for `shop`, or only for the endpoints of `tenant`."""
+        """Inserts a job for `shop` or the subscribers of another `topic`, or only for the endpoints of `tenant`."""
         job = Job(database, **behaviour)
         self.jobs.append(job)
-        topic = "invoice.sent" if tenant else "order.paid"
+        topic = "invoice.sent" if tenant else topic
         await run(self.dsns[database], INSERT, topic, entity, tenant, max_attempts, after_s, str(len(self.jobs) - 1))
         return job
 
@@ -174,6 +198,11 @@ class Site:
             ),
             f"{names} sleep",
         )
+
+    async def until(self, database: str, query: str) -> None:
+        """Waits until the one value of a query is true in this database."""
+        async with connected(self.dsns[database]) as connection:
+            await until(connection, query)
 
     def complaints(self) -> list[Event]:
         """The warnings and errors of all replicas."""

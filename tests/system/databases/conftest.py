@@ -1,0 +1,26 @@
+"""A replica with several databases, which may sleep, and a second PostgreSQL."""
+
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.conftest import MAJOR, OPTIONS
+from tests.support.listing import control  # noqa: F401 - a fixture
+from tests.support.majors import binaries
+from tests.support.postgres import Postgres
+from tests.system.sleep.conftest import proxy, site  # noqa: F401 - fixtures
+
+
+@pytest.fixture
+def installation(site):  # noqa: F811
+    """For a test that writes the configuration itself, and reaches the databases without the proxy."""
+    return site.installation
+
+
+@pytest.fixture(scope="module")
+async def own(template):
+    """A server of 100 connections that no other test uses. It also has a database with the name `template`."""
+    options = {**OPTIONS, "max_connections": "100", "superuser_reserved_connections": "0"}
+    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as postgres:
+        await migrate(postgres.create_database(template))
+        yield postgres

@@ -1,0 +1,96 @@
+"""Which database a name stands for is judged again: after its address has moved, and after a renaming."""
+
+import signal
+
+import pytest
+
+from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.configuration import named
+from tests.support.databases import dbname, insert, origins, run
+from tests.support.ports import free_port
+from tests.system.sleep.proxy import Counting
+from tests.system.sleep.sleepers import NEVER_S, TOKEN
+
+LOOKED = "relay_database_looked_age_seconds"
+LATER = "INSERT INTO outbox.job (topic, payload, run_at) VALUES ('order.paid', '{}', now() + interval '1 day')"
+#: The group `database`, by what brings the replica to a database.
+MODES = {
+    "awake": {},
+    "visit": {"sleep_after_s": 0.2, "visit_s": 0.5},
+    "request": {"sleep_after_s": 0.2, "visit_s": NEVER_S},
+}
+
+
+@pytest.fixture
+def shop(receiver):
+    return {"shop": {"url": receiver.url(), "topics": ["*"]}}
+
+
+@pytest.fixture
+async def address(postgres):
+    """An address that leads to the tests' server, until its `to` is changed."""
+    async with Counting(postgres.port) as address:
+        yield address
+
+
+async def start_with_a_duplicate(site, shop, dsn, address, mode):
+    site.installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
+    site.installation.configure(shop, database=MODES[mode], databases=named({"first": dsn, "second": address.dsn(dsn)}))
+    replica = await site.start()
+    await replica.event("database_unserved", database="second", state="duplicate")
+    return replica
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_its_own(
+    site, shop, several, address, own, template, mode
+):
+    dsn = several("acme")["acme"]
+    await start_with_a_duplicate(site, shop, dsn, address, mode)
+    await insert(own.create_database(dbname(dsn), template=template))
+
+    address.to = own.port
+    if mode == "request":
+        await site.wake("second")
+
+    assert origins(await site.receiver.wait_for(1)) == ["second"]
+
+
+async def test_a_duplicate_whose_address_has_moved_to_a_database_that_is_not_served_counts_as_unread(
+    site, shop, several, address, own
+):
+    dsn = several("acme")["acme"]
+    replica = await start_with_a_duplicate(site, shop, dsn, address, "awake")
+    own.create_database(dbname(dsn))
+
+    address.to = own.port
+
+    await replica.event("database_unserved", database="second", state="unusable")
+    assert (await site.metrics()).value(LOOKED, database="second") > 0
+
+
+@pytest.mark.parametrize("mode", ["awake", "request"], ids=["awake", "sleeping"])
+@pytest.mark.parametrize("where", ["file", "list"])
+async def test_a_renamed_database_is_not_reported_as_abandoned(installation, shop, several, control, where, mode):
+    dsn, web = several("acme")["acme"], Web(free_port())
+    await control.add("old", dsn)
+
+    def configure(name):
+        databases = named({name: dsn}) if where == "file" else control.section
+        installation.configure(
+            shop, database=MODES[mode], databases=databases, web={"port": web.port}, log={"level": "debug"}
+        )
+
+    configure("old")
+    assert (await installation.command("sync")).code == 0
+    await run(dsn, LATER)
+    replica = await installation.start()
+    await replica.event("database_served" if mode == "awake" else "database_asleep", database="old")
+
+    configure("new")
+    replica.signal(signal.SIGHUP)
+    await run(control.dsn, "UPDATE tenants SET name = 'new'")
+
+    left = await replica.event("database_left", database="old")
+    assert (left["level"], left.get("served_as")) == ("info", "new")
+    assert (await web.scrape()).value("relay_databases_abandoned_total") == 0

@@ -1,0 +1,122 @@
+"""A replica leaves a server's last connections to the application: by default 10 of the 100 here."""
+
+import contextlib
+
+import pytest
+
+from tests.support.configuration import named
+from tests.support.databases import connected, insert, origins
+from tests.support.table import until, value
+from tests.system.sleep.sleepers import eventually
+
+CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"
+MORE_THAN_ALL = 1_000
+
+
+@pytest.fixture(scope="module")
+def twelve(own, template):
+    return {f"shop{number}": own.create_database(f"shop{number}", template=template) for number in range(12)}
+
+
+@pytest.fixture
+async def application():
+    """Its connections, which `leave_free` opens."""
+    async with contextlib.AsyncExitStack() as connections:
+        yield connections
+
+
+async def leave_free(application, own, free):
+    """Takes all connections of the server but so many. Returns one of them."""
+    first = await application.enter_async_context(connected(own.dsn()))
+    # The sessions of the previous test end a moment after their replica.
+    await until(first, "SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'")
+    for _ in range(100 - free - 1):
+        await application.enter_async_context(connected(own.dsn()))
+    return first
+
+
+def names(replica, event, **fields):
+    return {each["database"] for each in replica.logged(event, **fields)}
+
+
+async def judged(installation, receiver, dsns, *, notify=True, **database):
+    """Starts a replica, and waits until it has served or refused each database."""
+    installation.configure(
+        {"shop": {"url": receiver.url(), "topics": ["*"]}},
+        database=database,
+        databases=named(dsns),
+        replica={"notify": notify},
+    )
+    replica = await installation.start()
+    await eventually(
+        lambda: names(replica, "database_served") | names(replica, "database_unserved") == set(dsns),
+        "each database is served or refused",
+    )
+    return replica
+
+
+async def test_a_replica_opens_no_database_that_would_take_from_the_reserve(
+    installation, receiver, own, twelve, application
+):
+    connection = await leave_free(application, own, 24)
+
+    replica = await judged(installation, receiver, twelve)
+
+    # Seven fit. One that is being opened may count twice for a moment, so that another waits for its next try.
+    await eventually(lambda: len(names(replica, "database_served")) >= 6, "those that fit are served")
+    assert {each["state"] for each in replica.logged("database_unserved")} == {"no_room"}
+    assert len(names(replica, "database_served")) <= 7
+    assert await value(connection, CLIENTS) < 100
+
+
+async def test_a_database_that_does_not_fit_is_reported_with_the_remedy(installation, receiver, several):
+    replica = await judged(installation, receiver, several("north", "south"), connection_reserve=MORE_THAN_ALL)
+
+    refusal = await replica.event("database_unserved", state="no_room")
+
+    assert "max_connections" in refusal["why"]
+    assert "database.sleep_after_s" in refusal["why"]
+
+
+async def test_a_database_that_did_not_fit_is_served_once_there_is_room(
+    installation, receiver, own, twelve, application
+):
+    await leave_free(application, own, 16)
+    replica = await judged(installation, receiver, twelve)
+    waiting = min(names(replica, "database_unserved", state="no_room") - names(replica, "database_served"))
+
+    await application.aclose()
+
+    await replica.event("database_served", database=waiting)
+    await insert(twelve[waiting])
+    assert waiting in origins(await receiver.wait_for(1))
+
+
+async def test_the_first_database_of_each_server_is_served_whatever_the_reserve(
+    installation, receiver, several, twelve
+):
+    here, there = several("north", "south"), {name: twelve[name] for name in ("shop0", "shop1")}
+
+    replica = await judged(installation, receiver, here | there, connection_reserve=MORE_THAN_ALL)
+
+    served = names(replica, "database_served")
+    assert [len(served & set(dsns)) for dsns in (here, there)] == [1, 1]
+
+
+async def test_a_reserve_of_zero_lets_a_replica_take_the_last_connections(
+    installation, receiver, own, twelve, application
+):
+    await leave_free(application, own, 12)
+    three = dict(list(twelve.items())[:3])
+
+    replica = await judged(installation, receiver, three, connection_reserve=0, pool_size=2)
+
+    assert names(replica, "database_served") == set(three)
+
+
+async def test_without_a_listener_a_database_counts_as_one_connection(installation, receiver, own, twelve, application):
+    await leave_free(application, own, 24)
+
+    replica = await judged(installation, receiver, twelve, notify=False)
+
+    await eventually(lambda: len(names(replica, "database_served")) > 7, "more are served than with a listener")

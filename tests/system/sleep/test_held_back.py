@@ -1,0 +1,197 @@
+"""A destination that cannot send keeps no database awake, and takes no turn from one that can.
+
+The destination `mail` is held back, and `shop` is healthy. No regular visit falls into a test.
+"""
+
+import asyncio
+import time
+from collections import Counter
+
+import pytest
+
+from tests.support.cases import long_except
+from tests.support.databases import insert, origins, run
+from tests.support.receiver import Receiver, accept, status
+from tests.system.sleep.sleepers import eventually
+
+MAX_AWAKE = 4
+HELD = [f"held{number}" for number in range(12)]
+WAYS = ["breaker", "retry-after", "rate", "hanging", "slow"]
+SLOW_S = 3
+
+
+class Mail:
+    """The destination that is held back in one of the `WAYS`, and its receiver."""
+
+    def __init__(self, site, receiver):
+        self.site = site
+        self.receiver = receiver
+        self._way = ""
+        self._repaired = asyncio.Event()
+
+    async def configure(self, dsns, way, *, retry_after_s=3_600):
+        self._way = way
+        self.receiver.answer, limits = {
+            "breaker": (status(503), {}),
+            "retry-after": (status(503, Retry_After=str(retry_after_s)), {}),
+            "rate": (accept, {"rate_per_s": 0.001}),
+            "hanging": (self._hang, {"max_in_flight": 1}),
+            "slow": (self._dawdle, {"max_in_flight": 1}),
+        }[way]
+        mail = {"url": self.receiver.url(), "topics": ["mail.*"], "retry": {"max_attempts": 1_000}, **limits}
+        await self.site.configure(dsns, {"mail": mail}, database={"max_awake": MAX_AWAKE})
+
+    async def insert(self, *databases, jobs=1):
+        for name in databases:
+            await insert(self.site.dsns[name], jobs, topic="mail.send")
+
+    async def held_back(self):
+        """Waits until the replica cannot start another request."""
+        if self._way == "breaker":
+            await self.site.replicas["one"].event("breaker_opened", destination="mail")
+        elif self._way == "retry-after":
+            [first, *_] = origins(await self.receiver.wait_for(1))
+            await self.site.until(first, "SELECT EXISTS (SELECT FROM outbox.attempt)")
+        else:
+            await self.receiver.wait_arrived(1)
+
+    async def start_with_a_job_in(self, databases):
+        """Starts a replica, and waits until it is held back and has been to each database."""
+        await self.insert(*databases)
+        await self.site.start()
+        await self.held_back()
+        await eventually(lambda: all(map(self.site.proxy.of, self.site.dbnames(*databases))), "each has been visited")
+
+    def without_a_request(self, databases):
+        sending = origins([each for each in self.receiver.arrivals if each.ended is None])
+        return [name for name in databases if name not in sending]
+
+    def repair(self):
+        self.receiver.answer = accept
+        self._repaired.set()
+        if self._way == "rate":
+            self.site.change("mail", rate_per_s=1_000)
+
+    async def delivered(self, jobs):
+        """Waits for so many deliveries, and counts them by database."""
+
+        def accepted():
+            return [each for each in self.receiver.arrivals if each.status == 204]
+
+        await eventually(lambda: len(accepted()) >= jobs, f"{jobs} jobs of mail are delivered")
+        return Counter(origins(accepted()))
+
+    async def _hang(self, arrival):
+        await self._repaired.wait()
+        return await accept(arrival)
+
+    async def _dawdle(self, arrival):
+        await asyncio.sleep(SLOW_S)
+        return await accept(arrival)
+
+
+@pytest.fixture
+async def mail(site):
+    async with Receiver() as receiver:
+        yield Mail(site, receiver)
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_back(site, mail, several, way):
+    await mail.configure(several("first", *HELD, "healthy"), way)
+    await mail.insert("first", jobs=10)
+    replica = await site.start()
+    await mail.held_back()
+    await eventually(lambda: all(map(site.proxy.of, site.dbnames())), "each database has been visited")
+    await site.asleep(*HELD, "healthy")
+    await mail.insert(*HELD)
+    job, before = await site.insert("healthy"), len(replica.events)
+
+    for name in (*HELD, "healthy"):
+        await site.wake(name)
+    await job.delivered()
+
+    woken = [each["database"] for each in replica.events[before:] if each["event"] == "database_awake"]
+    # A probe, or a slot that becomes free, may wake one.
+    assert len([name for name in woken if name in HELD]) <= MAX_AWAKE, woken
+
+
+@pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker", "rate"))
+async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail, several, way):
+    await mail.configure(several(*HELD), way)
+    await mail.start_with_a_job_in(HELD)
+
+    await site.asleep(*mail.without_a_request(HELD))
+
+
+@pytest.mark.parametrize("way", long_except(WAYS, "breaker", "hanging"))
+async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site, mail, several, way):
+    await mail.configure(several(*HELD), way, retry_after_s=3)
+    await mail.start_with_a_job_in(HELD)
+    await eventually(lambda: sum(not site.proxy.open(each) for each in site.dbnames()) >= len(HELD) - 1, "they sleep")
+
+    mail.repair()
+
+    assert await mail.delivered(len(HELD)) == dict.fromkeys(HELD, 1)
+
+
+@pytest.mark.long
+async def test_a_rate_lets_the_jobs_of_all_sleeping_databases_through_in_time(site, mail, several):
+    limited = {"url": mail.receiver.url(), "topics": ["mail.*"], "rate_per_s": 2}
+    await site.configure(several(*HELD), {"mail": limited}, database={"max_awake": MAX_AWAKE})
+    await mail.insert(*HELD)
+    await site.start()
+    assert await mail.delivered(len(HELD)) == dict.fromkeys(HELD, 1)
+
+
+async def test_a_database_that_sleeps_on_held_jobs_wakes_for_a_healthy_one(site, mail, several):
+    await mail.configure(several("north"), "rate")
+    await mail.insert("north")
+    await mail.start_with_a_job_in(["north"])
+    await site.asleep()
+
+    await site.deliver("north")
+
+    assert len(mail.receiver.arrivals) == 1
+
+
+async def test_a_database_with_an_open_request_keeps_its_place_while_others_take_turns(site, mail, several):
+    others = [f"other{number}" for number in range(MAX_AWAKE + 1)]
+    await mail.configure(several("sending", *others), "hanging")
+    await mail.start_with_a_job_in(["sending"])
+    jobs = [await site.insert(name) for name in others]
+    for name in others:
+        await site.wake(name)
+    for job in jobs:
+        await job.delivered()
+    await site.asleep(*others)
+    assert site.proxy.open(*site.dbnames("sending"))
+
+    mail.repair()
+
+    await site.asleep()
+    assert await run(site.dsns["sending"], "SELECT status, attempts FROM outbox.job") == [("done", 1)]
+
+
+@pytest.mark.timed
+@pytest.mark.timeout(300)
+async def test_a_healthy_job_arrives_within_two_seconds_beside_a_hundred_databases_that_are_held_back(
+    site, mail, several
+):
+    held = [f"held{number}" for number in range(100)]
+    await mail.configure(several(*held, "healthy"), "breaker")
+    await site.start()
+    await eventually(lambda: all(map(site.proxy.of, site.dbnames())), "each database has been visited")
+    await site.asleep()
+    await mail.insert(*held)
+    before = len(site.proxy.links)
+    for name in held:
+        await site.wake(name)
+    await mail.held_back()
+    await eventually(lambda: len({link.dbname for link in site.proxy.links[before:]}) == len(held), "each was read")
+
+    for _ in range(3):
+        job, asked_s = await site.insert("healthy"), time.monotonic()
+        await site.wake("healthy")
+        assert (await job.delivered()).started - asked_s < 2
+        await site.asleep("healthy")

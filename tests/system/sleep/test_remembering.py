@@ -1,0 +1,83 @@
+"""What a replica has learned about a destination survives when the database falls asleep. No regular visit helps."""
+
+import asyncio
+
+import pytest
+
+from tests.support.databases import run
+
+#: A request takes long enough to end after whatever a replica writes when it wakes.
+REQUEST_S = 0.8
+FAILING = "SELECT failing_since IS NOT NULL FROM outbox.destination WHERE name = 'shop'"
+PAUSED = "SELECT paused_at IS NOT NULL FROM outbox.destination WHERE name = 'shop'"
+PAUSED_OR_DONE = """SELECT EXISTS (SELECT FROM outbox.destination WHERE paused_at IS NOT NULL)
+                           OR NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done')"""
+#: Lets an hour pass for an outage that the database knows of.
+AN_HOUR_PASSES = "UPDATE outbox.destination SET failing_since = failing_since - interval '1 hour'"
+
+
+@pytest.fixture(autouse=True)
+def _slow_receiver(site):
+    usual = site.receiver.answer
+
+    async def slowly(arrival):
+        await asyncio.sleep(REQUEST_S)
+        return await usual(arrival)
+
+    site.receiver.answer = slowly
+
+
+async def fail_once(site, database):
+    """Lets the only attempt of a job fail, and waits until the database sleeps."""
+    before = len(site.receiver.answered)
+    await site.insert(database, failures=1, max_attempts=1)
+    await site.wake(database)
+    await site.receiver.wait_for(before + 1)
+    await site.asleep()
+
+
+async def test_a_failure_just_before_sleep_begins_an_outage(site, dsns):
+    await site.configure(dsns)
+    await site.start()
+    name = min(dsns)
+
+    await fail_once(site, name)
+
+    assert await run(dsns[name], FAILING) == [(True,)]
+
+
+async def test_a_delivery_just_before_sleep_ends_an_outage(site, dsns):
+    await site.configure(dsns)
+    name = min(dsns)
+    await run(dsns[name], "UPDATE outbox.destination SET failing_since = now(), failing_why = 'answered 500'")
+    await site.start()
+
+    await site.deliver(name)
+    await site.asleep()
+
+    assert await run(dsns[name], FAILING) == [(False,)]
+
+
+@pytest.mark.long
+async def test_an_outage_that_has_ended_does_not_count_towards_the_pause_of_the_next_one(site, several):
+    dsns = several("north")
+    each_second = {"base_s": 1, "cap_s": 1}
+    await site.configure(dsns, {"shop": {"pause_after_s": 600, "retry": each_second}}, database={"sleep_after_s": 1})
+    await site.start()
+    name = min(dsns)
+    job = await site.insert(name, failures=1_000, max_attempts=1_000)
+    await site.wake(name)
+    await site.until(name, FAILING)
+    job.failures = 0
+    await job.delivered()
+    await site.asleep()
+    await site.deliver(name)
+    await site.asleep()
+    await run(dsns[name], AN_HOUR_PASSES)
+
+    # These failures take longer than a replica needs to report them.
+    await site.insert(name, failures=4)
+    await site.wake(name)
+    await site.until(name, PAUSED_OR_DONE)
+
+    assert await run(dsns[name], PAUSED) == [(False,)]

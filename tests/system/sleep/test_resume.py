@@ -1,0 +1,79 @@
+"""`relay resume --now` ends the waits that began before it, however late a replica reads it, and no other wait."""
+
+import pytest
+
+from tests.support.configuration import SINGLE
+from tests.support.receiver import status
+from tests.system.sleep.sleepers import NEVER_S
+
+#: Longer than the row of a replica counts as alive.
+SLEPT_THROUGH = "SELECT resumed_at < now() - interval '16 s' FROM outbox.destination WHERE name = 'shop'"
+
+
+async def refuse_for_an_hour(site, database):
+    """Answers a new job with a Retry-After, and waits until all databases sleep. Later jobs would be accepted."""
+    usual, site.receiver.answer = site.receiver.answer, status(503, Retry_After="3600")
+    before = len(site.receiver.arrivals)
+    await site.insert(database)
+    await site.wake(database)
+    await site.receiver.wait_for(before + 1)
+    site.receiver.answer = usual
+    await site.asleep()
+
+
+async def resume_now(site):
+    await site.command(SINGLE, "resume", "--now", "shop")
+
+
+async def is_held_back(site, database):
+    """Whether a new job of `shop` stays unsent during a stay in which one of `other` is delivered."""
+    job = await site.insert(database)
+    other = await site.insert(database, topic="other.sent")
+    await site.wake(database)
+    await other.delivered()
+    await site.asleep()
+    return not job.arrivals
+
+
+@pytest.fixture
+def other(receiver):
+    return {"other": {"url": receiver.url("/other"), "topics": ["other.*"]}}
+
+
+@pytest.mark.parametrize("late", [False, pytest.param(True, marks=pytest.mark.long)], ids=["soon", "late"])
+async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(site, dsns, late):
+    await site.configure(dsns)
+    await site.start_asleep()
+    first, last = min(dsns), max(dsns)
+    await refuse_for_an_hour(site, first)
+
+    await resume_now(site)
+    if late:
+        await site.until(last, SLEPT_THROUGH)
+
+    await site.deliver(last)
+
+
+@pytest.mark.parametrize(("by", "visit_s"), [("request", NEVER_S), ("visit", 0.5)], ids=["request", "visit"])
+async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(site, single, other, by, visit_s):
+    await site.configure(single, other, database={"visit_s": visit_s})
+    await site.start_asleep()
+    await refuse_for_an_hour(site, SINGLE)
+    assert await is_held_back(site, SINGLE)
+
+    await resume_now(site)
+    if by == "request":
+        await site.wake(SINGLE)
+
+    await site.jobs[-2].delivered()
+
+
+async def test_a_resume_ends_no_wait_that_began_after_it(site, several, other):
+    await site.configure(several("north", "south"), other)
+    await site.start_asleep()
+    await resume_now(site)
+
+    await refuse_for_an_hour(site, "north")
+
+    # The replica reads the resume of `south` only now, and that of `north` for the second time.
+    assert [await is_held_back(site, name) for name in ("south", "north")] == [True, True]
