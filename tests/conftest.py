@@ -113,16 +113,17 @@ def _templates_compiled_once() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def sandbox() -> Iterator[Sandbox]:
-    """A folder and child processes that end with the session, and with a killed pytest too.
+    """A folder and child processes that end with the session, and with a killed pytest too."""
+    with new_sandbox() as sandbox:
+        yield sandbox
 
-    The folder is in memory if there is room, because a disk can take a minute to delete the files of the databases.
-    """
+
+def new_sandbox() -> Sandbox:
+    """Its folder is in memory if there is room, because a disk can take a minute to delete the files of databases."""
     with pytest.MonkeyPatch.context() as patch:
         if _has_room(MEMORY):
             patch.setattr(tempfile, "tempdir", str(MEMORY))
-        sandbox = Sandbox()
-    with sandbox:
-        yield sandbox
+        return Sandbox()
 
 
 def _has_room(folder: Path) -> bool:

@@ -3,8 +3,7 @@
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR, OPTIONS
+from tests.conftest import MAJOR, OPTIONS, new_sandbox
 from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
@@ -21,6 +20,6 @@ def installation(site):  # noqa: F811
 async def own(template):
     """A server of 100 connections that no other test uses. It also has a database with the name `template`."""
     options = {**OPTIONS, "max_connections": "100", "superuser_reserved_connections": "0"}
-    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as postgres:
+    with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as postgres:
         await migrate(postgres.create_database(template))
         yield postgres

@@ -38,7 +38,7 @@ async def open_breaker(site):
 
 async def test_the_next_probe_goes_to_a_database_that_has_not_failed(site, several, mode):
     broken = [f"broken{number}" for number in range(4)]
-    await site.configure(several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode)
+    await site.configure(several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode, endpoints=None)
     usual, advance = site.receiver.answer, asyncio.Event()
 
     async def hold_the_first_probe(arrival):
@@ -67,7 +67,7 @@ async def test_the_next_probe_goes_to_a_database_that_has_not_failed(site, sever
 
 
 async def test_a_database_that_goes_on_failing_gets_only_probes_and_holds_no_other_back(site, several, mode):
-    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode)
+    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
     await open_breaker(site)
     replica = site.replicas["one"]
     await site.deliver("healthy")
@@ -88,7 +88,7 @@ async def test_a_database_that_goes_on_failing_gets_only_probes_and_holds_no_oth
 
 
 async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succeeds(site, several, mode):
-    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode)
+    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
     jobs = await open_breaker(site)
     await site.deliver("healthy")
 
@@ -110,12 +110,12 @@ async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succe
 )
 async def test_a_receiver_that_is_down_gets_only_probes_however_many_databases_there_are(site, several, fault, mode):
     # More than it takes to open the breaker, so that some have not failed by then.
-    dsns = several(*(f"shop{number}" for number in range(FAILURES_TO_OPEN + 6)))
+    dsns = several(*(f"shop{number}" for number in range(FAILURES_TO_OPEN + 4)))
     if fault == "refused":
         shop = {**SHOP, "url": f"http://127.0.0.1:{free_port()}/"}
     else:
         shop, site.receiver.answer = SHOP, status(fault)
-    await site.configure(dsns, {"shop": shop}, database=mode)
+    await site.configure(dsns, {"shop": shop}, database=mode, web={"metrics_databases": 1}, endpoints=None)
     for dsn in dsns.values():
         await insert(dsn)
 

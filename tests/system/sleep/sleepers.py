@@ -82,10 +82,13 @@ class Site:
         self,
         dsns: Mapping[str, str],
         destinations: Mapping[str, Mapping[str, object]] = {},
+        *,
+        endpoints: Mapping[str, object] | None = {},
         **groups: Mapping[str, object],
     ) -> None:
         """Writes the configuration, with the destination `shop`, `destinations` and endpoints, and syncs it.
 
+        `endpoints=None` leaves those out, which saves building their indexes in each database.
         The loops of an awake database run often, so that one which outlived the waking would soon show.
         """
         self.dsns = dict(dsns)
@@ -100,7 +103,12 @@ class Site:
         }
         content = merged(usual, groups)
         shop = {"url": self.receiver.url(), "topics": ["order.*"]}
-        await enable(self.installation, content.pop("endpoints", {}), merged({"shop": shop}, destinations), **content)
+        destinations = merged({"shop": shop}, destinations)
+        if endpoints is None:
+            self.installation.configure(destinations, **content)
+            await self.command(SINGLE, "sync")
+        else:
+            await enable(self.installation, endpoints, destinations, **content)
         await eventually(lambda: not self.proxy.open(), "the commands have disconnected")
         self.proxy.links.clear()
         self.proxy.peak = 0

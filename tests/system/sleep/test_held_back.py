@@ -39,7 +39,7 @@ class Mail:
             "slow": (self._dawdle, {"max_in_flight": 1}),
         }[way]
         mail = {"url": self.receiver.url(), "topics": ["mail.*"], "retry": {"max_attempts": 1_000}, **limits}
-        await self.site.configure(dsns, {"mail": mail}, database={"max_awake": MAX_AWAKE})
+        await self.site.configure(dsns, {"mail": mail}, database={"max_awake": MAX_AWAKE}, endpoints=None)
 
     async def insert(self, *databases, jobs=1):
         for name in databases:
@@ -138,7 +138,7 @@ async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site
 @pytest.mark.long
 async def test_a_rate_lets_the_jobs_of_all_sleeping_databases_through_in_time(site, mail, several):
     limited = {"url": mail.receiver.url(), "topics": ["mail.*"], "rate_per_s": 2}
-    await site.configure(several(*HELD), {"mail": limited}, database={"max_awake": MAX_AWAKE})
+    await site.configure(several(*HELD), {"mail": limited}, database={"max_awake": MAX_AWAKE}, endpoints=None)
     await mail.insert(*HELD)
     await site.start()
     assert await mail.delivered(len(HELD)) == dict.fromkeys(HELD, 1)

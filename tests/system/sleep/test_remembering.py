@@ -37,7 +37,7 @@ async def fail_once(site, database):
 
 
 async def test_a_failure_just_before_sleep_begins_an_outage(site, dsns):
-    await site.configure(dsns)
+    await site.configure(dsns, endpoints=None)
     await site.start()
     name = min(dsns)
 
@@ -47,7 +47,7 @@ async def test_a_failure_just_before_sleep_begins_an_outage(site, dsns):
 
 
 async def test_a_delivery_just_before_sleep_ends_an_outage(site, dsns):
-    await site.configure(dsns)
+    await site.configure(dsns, endpoints=None)
     name = min(dsns)
     await run(dsns[name], "UPDATE outbox.destination SET failing_since = now(), failing_why = 'answered 500'")
     await site.start()
@@ -62,7 +62,9 @@ async def test_a_delivery_just_before_sleep_ends_an_outage(site, dsns):
 async def test_an_outage_that_has_ended_does_not_count_towards_the_pause_of_the_next_one(site, several):
     dsns = several("north")
     each_second = {"base_s": 1, "cap_s": 1}
-    await site.configure(dsns, {"shop": {"pause_after_s": 600, "retry": each_second}}, database={"sleep_after_s": 1})
+    await site.configure(
+        dsns, {"shop": {"pause_after_s": 600, "retry": each_second}}, database={"sleep_after_s": 1}, endpoints=None
+    )
     await site.start()
     name = min(dsns)
     job = await site.insert(name, failures=1_000, max_attempts=1_000)

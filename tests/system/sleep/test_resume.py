@@ -42,7 +42,7 @@ def other(receiver):
 
 @pytest.mark.parametrize("late", [False, pytest.param(True, marks=pytest.mark.long)], ids=["soon", "late"])
 async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(site, dsns, late):
-    await site.configure(dsns)
+    await site.configure(dsns, endpoints=None)
     await site.start_asleep()
     first, last = min(dsns), max(dsns)
     await refuse_for_an_hour(site, first)
@@ -56,7 +56,7 @@ async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(site
 
 @pytest.mark.parametrize(("by", "visit_s"), [("request", NEVER_S), ("visit", 0.5)], ids=["request", "visit"])
 async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(site, single, other, by, visit_s):
-    await site.configure(single, other, database={"visit_s": visit_s})
+    await site.configure(single, other, database={"visit_s": visit_s}, endpoints=None)
     await site.start_asleep()
     await refuse_for_an_hour(site, SINGLE)
     assert await is_held_back(site, SINGLE)
@@ -69,7 +69,7 @@ async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(s
 
 
 async def test_a_resume_ends_no_wait_that_began_after_it(site, several, other):
-    await site.configure(several("north", "south"), other)
+    await site.configure(several("north", "south"), other, endpoints=None)
     await site.start_asleep()
     await resume_now(site)
 
