@@ -26,7 +26,7 @@ from relay.config.value_types import (
 from relay.errors import ConfigError
 from relay.model.login import DatabaseIdentity, IdentityDsn, Provider
 
-#: How many sleeping databases of one server a replica visits at a time, and how many more whose last visit failed.
+#: How many databases of one server a replica visits at a time, and how many more whose last visit failed.
 VISITS_AT_ONCE, RETRIES_AT_ONCE = 4, 2
 
 
@@ -82,6 +82,9 @@ class DatabaseSection(Section):
     """Time between two visits of a sleeping database. A job without a wake request can wait this long."""
     max_awake: Annotated[int, Field(ge=1, le=10_000), Number] = 16
     """With `sleep_after_s`: how many databases of one server a replica keeps awake at a time. The others take turns."""
+    connection_reserve: Annotated[int, Field(ge=0, le=100_000), Number] | None = None
+    """With `databases`: how many of a server's connections must stay free for a replica to open a further database on
+    it. 0 turns this off. Default: a tenth of the server's `max_connections`."""
     _name: str = PrivateAttr(default="")
     _address: Mapping[str, str] = PrivateAttr(default={})
 

@@ -1,8 +1,11 @@
 """What replicas tell each other through the database."""
 
+import math
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
+
+from relay.model.destination import Destination
 
 
 @dataclass(frozen=True, slots=True)
@@ -11,13 +14,24 @@ class Peer:
 
     `knows` is whether it has read the row of the replica that asks. `rate_totals` has the `rate_per_s_total` of each
     destination that has one, and `held` the end of each wait that a receiver requested from it, in seconds since the
-    epoch.
+    epoch. `held_since` has their beginnings, unless it runs a release before 1.3.0.
     """
 
     name: str
     knows: bool
     rate_totals: Mapping[str, float]
     held: Mapping[str, float]
+    held_since: Mapping[str, float] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Reported:
+    """Which of a replica's attempts one database knows of. It outlasts the database's sleep."""
+
+    #: Those that ended until then, on the monotonic clock.
+    until_s: float = -math.inf
+    #: But not the deliveries to these destinations, which another session had locked.
+    missed: list[Destination] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)

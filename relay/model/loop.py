@@ -33,9 +33,9 @@ class LoopName(enum.StrEnum):
     ENDPOINT_LAPSE = enum.auto()
     ENDPOINT_ERASURE = enum.auto()
 
-    # Only with the section `databases`
+    # The comparison with the configuration
     REGISTRY = enum.auto()
 
-    # The process; the second only with the section `databases`
+    # The process
     RELOAD = enum.auto()
     DATABASES = enum.auto()

@@ -1,5 +1,6 @@
 """What a replica knows of a database that it lets sleep."""
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -19,6 +20,8 @@ class Visited(NamedTuple):
     """What a visit has found; visit_work.sql explains it."""
 
     due_in_s: float | None
+    held: Sequence[tuple[str, bool, float]] | None
+    resumed: Mapping[str, float] | None
     untidy: bool
     attended: bool
     identity: str
@@ -28,7 +31,3 @@ class Visited(NamedTuple):
     generation: int
     subscribed: bool
     has_catalogue: bool
-
-    def is_due(self, within_s: float) -> bool:
-        """Whether there is work now, or within so many seconds."""
-        return self.due_in_s is not None and self.due_in_s <= within_s

@@ -105,8 +105,3 @@ async def identity(database: Database) -> str:
     """Returns a text that is the same for two names of one database, and differs for all others, copies included."""
     [[(found,)]] = await database.transact(("identity", {}))
     return str(found)
-
-
-def oid_of(found: str | None) -> str | None:
-    """Returns the part of an identity that stays through a restart or a failover."""
-    return found and found.rpartition(" ")[2]

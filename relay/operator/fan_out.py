@@ -10,6 +10,7 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.probe import SilentError, UnreachableError, probe
 from relay.errors import DatabaseUnavailableError, OutputError, RelayError
+from relay.rules.duplicates import Identities
 
 T = TypeVar("T")
 
@@ -70,7 +71,7 @@ class FanOut(Generic[T]):
     ) -> None:
         self._members, self._work, self._ended = members, work, ended
         self._probes, self._turns = asyncio.Semaphore(AT_ONCE), asyncio.Semaphore(at_once)
-        self._names: dict[str, str] = {}
+        self._identities = Identities(members)
         self._outcomes: dict[str, Outcome[T]] = {}
 
     @property
@@ -104,9 +105,11 @@ class FanOut(Generic[T]):
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_PRECEDENCE_S):
                 await before.wait()
-        first = self._names.setdefault(identity, section.name)
+        self._identities.note(section.name, identity)
+        if (twin := self._identities.twin_of(section.name)) is None:
+            self._identities.use(section.name)
         named.set()
-        self._end(section.name, await self._turn(section) if first == section.name else Duplicate(first))
+        self._end(section.name, await self._turn(section) if twin is None else Duplicate(twin))
 
     async def _identity(self, section: DatabaseSection) -> str:
         async with self._probes:

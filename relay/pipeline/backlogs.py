@@ -1,4 +1,4 @@
-"""Applies the rule of turns to the databases that wait to claim for one destination."""
+"""Applies the rules of turns and of the waitlist to the databases that wait to claim for one destination."""
 
 import asyncio
 import time
@@ -6,30 +6,39 @@ from collections.abc import Callable
 
 from relay.pipeline.queue import DestinationQueue
 from relay.rules.rota import Rota
+from relay.rules.waitlist import Waitlist
 
 # A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
 QUICK_S = 0.1
 _SLOW_S = 0.5
+# While databases are on the waitlist, it is looked at after the destination's wait, but within these bounds.
+_SOONEST_CALL_S, _LATEST_CALL_S = 0.25, 1.0
 
 
 class Backlogs:
-    """The databases that have more due jobs for one destination. `wake` asks one of them for a claim."""
+    """The databases that have more due jobs for one destination.
 
-    def __init__(self, queue: DestinationQueue, wake: Callable[[str], None]) -> None:
+    `wake` asks one that is awake for a claim, and `call` one of the waitlist, which may be asleep.
+    """
+
+    def __init__(self, queue: DestinationQueue, *, wake: Callable[[str], None], call: Callable[[str], None]) -> None:
         self.queue = queue
+        self.waitlist = Waitlist(queue.flow, queue.blame)
         self.quick, self.slow = Rota(QUICK_S), Rota(_SLOW_S)
         #: The quiet databases that have more due retries than may start.
         self.retries: dict[str, None] = {}
         self._wake = wake
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
+        self._call = call
+        self._call_timer: asyncio.TimerHandle | None = None
 
     def rota_of(self, database: str) -> Rota | None:
         """The line in which a database waits or has its turn; None if it is quiet."""
         return self.quick if database in self.quick else self.slow if database in self.slow else None
 
     def leave(self, database: str) -> None:
-        """Takes a database out of all lines."""
+        """Takes a database out of the lines of those that are awake."""
         self.quick.leave(database)
         self.slow.leave(database)
         self.retries.pop(database, None)
@@ -37,6 +46,42 @@ class Backlogs:
     def publish(self) -> None:
         """Makes the queue ask for a claim when a slot is free."""
         self.queue.expect(backlog=bool(self.quick or self.slow), retry_backlog=bool(self.retries))
+
+    def bars(self, database: str, now_s: float) -> bool:
+        """Whether a database may not claim because of its failures. A suspect has one job at a time."""
+        queue = self.queue
+        if database not in queue.blame.failed:
+            return False
+        if database in queue.blame.suspects and (queue.has_request(database) or queue.has_waiting(database)):
+            return True
+        return self.waitlist.bars(database, now_s, self._rivals(now_s))
+
+    def call(self) -> None:
+        """Calls the databases of the waitlist whose turn has come, and goes on doing so while any waits."""
+        now_s = time.monotonic()
+        if not self.queue.account.waits:
+            for database in self.waitlist.call(now_s, self._rivals(now_s)):
+                self._call(database)
+        self.call_later()
+
+    def call_later(self) -> None:
+        """The same, but not at once."""
+        if self.waitlist.line and self._call_timer is None:
+            wait_s = _LATEST_CALL_S if self.queue.account.waits else self.queue.flow.wait_s(time.monotonic())
+            wait_s = min(max(wait_s, _SOONEST_CALL_S), _LATEST_CALL_S)
+            self._call_timer = asyncio.get_running_loop().call_later(wait_s, self._on_call_timer)
+
+    def close(self) -> None:
+        """Calls no more, since the destination was removed."""
+        if self._call_timer is not None:
+            self._call_timer.cancel()
+
+    def _on_call_timer(self) -> None:
+        self._call_timer = None
+        self.call()
+
+    def _rivals(self, now_s: float) -> list[str]:
+        return [*self.quick.waiting(now_s), *self.slow.waiting(now_s), *self.retries]
 
     def invite(self, asking: str | None = None) -> None:
         """Gives a turn to the first database of each line. One that is `asking` for its turn need not be woken."""

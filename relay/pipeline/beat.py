@@ -56,8 +56,6 @@ class Beat:
         self._clock = clock
         self._database = database
         self._proxy_fault = proxy_fault
-        self._resumed: Mapping[str, float] = {}
-        self._reported_s = -math.inf
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
@@ -69,26 +67,30 @@ class Beat:
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
         peers = await self._fleet.beat(state, idle=self._idle())
-        changed = self._share(self._shares.after_beat(sent_s, peers)) | self._hold(peers) | self._end_waits()
+        changed = self._share(self._shares.after_beat(sent_s, peers)) | self._end_waits(sent_s) | self._hold(peers)
         for name in changed:
             self._on_change(name)
         if self._fleet.routing_failed:
             self._on_routing_failure()
         if self._fleet.expiring:
             self._on_expiring()
-        queues = self._queues().values()
-        outcomes = [
-            found
-            async for some in slices(queues)
-            for each in some
-            if (found := each.outcome(self._reported_s, self._database))
-        ]
-        for name, why in await self._fleet.report(outcomes):
-            event(logging.WARNING, "destination_paused", destination=name, why=why)
-        self._reported_s = sent_s
+        await self.report()
         if sent_s >= self._fingerprint_from_s:
             await self._fingerprint()
         return BEAT_S
+
+    async def report(self) -> None:
+        """Records which destinations have failed or delivered since the last report."""
+        began_s, reported = time.monotonic(), self._fleet.reported
+        outcomes = [
+            found
+            async for some in slices(self._queues().values())
+            for each in some
+            if (found := each.outcome(reported.until_s, self._database))
+        ]
+        for name, why in await self._fleet.report(outcomes):
+            event(logging.WARNING, "destination_paused", destination=name, why=why)
+        reported.until_s = began_s
 
     async def _fingerprint(self) -> None:
         """Computes missing fingerprints. If that fails, this replica still delivers, but is compared with no other."""
@@ -134,18 +136,17 @@ class Beat:
         """Respects what receivers have requested from other replicas by Retry-After; returns the held destinations."""
         now_s, now_epoch_s, queues = time.monotonic(), self._clock.epoch_s(), self._queues()
         held = set()
-        for name, until_epoch_s in [each for peer in peers for each in peer.held.items()]:
-            wait_s = until_epoch_s - now_epoch_s
-            if name in queues and wait_s > queues[name].flow.wait_s(now_s) + _TOLERANCE_S:
-                queues[name].flow.hold(now_s, wait_s)
-                held.add(name)
+        for peer in peers:
+            for name, until_epoch_s in peer.held.items():
+                wait_s, age_s = until_epoch_s - now_epoch_s, now_epoch_s - peer.held_since.get(name, math.inf)
+                if name in queues and wait_s > queues[name].flow.wait_s(now_s) + _TOLERANCE_S:
+                    queues[name].flow.hold(now_s, wait_s, since_s=now_s - age_s)
+                    held.add(name)
         return held
 
-    def _end_waits(self) -> set[str]:
-        """Ends the waits of destinations that an operator resumed since the last beat; returns these destinations."""
+    def _end_waits(self, sent_s: float) -> set[str]:
+        """Ends the waits that began before an operator's resume; returns their destinations."""
         now_s, queues, resumed = time.monotonic(), self._queues(), self._fleet.resumed
-        ended = {name for name, at_s in resumed.items() if name in queues and at_s != self._resumed.get(name)}
-        for name in ended:
-            queues[name].flow.end_wait(now_s)
-        self._resumed = resumed
-        return ended
+        return {
+            name for name, age_s in resumed.items() if name in queues and queues[name].resume(sent_s - age_s, now_s)
+        }

@@ -6,7 +6,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import cast
+from typing import NamedTuple, cast
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.claim import Capacity, Limit
@@ -27,14 +27,25 @@ _DRAIN_POLL_S = 0.05
 Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
 
 
+class Stages(NamedTuple):
+    """What the dispatcher needs of one database's other stages."""
+
+    #: Makes one attempt.
+    deliver: Deliver
+    #: Takes the outcome of a job.
+    settle: Callable[[Settlement], None]
+    #: Returns how long a job's lease still lasts.
+    remaining_s: Callable[[Job], float]
+    #: Takes a job that a later one may supersede, and returns it through `Dispatcher.on_seen`.
+    look_ahead: Callable[[Job, Destination], None]
+
+
 class Dispatcher:
     """Runs deliveries concurrently, as far as each destination's flow control and the shared `slots` allow.
 
-    `group` owns the tasks. `deliver` makes one attempt, `settle` takes its outcome, `remaining_s` returns how long a
-    job's lease still lasts, and `wake` asks for a claim for a destination that has free capacity again.
-    `look_ahead` takes a job that a later one may supersede, and returns it through `on_seen`. A dispatcher for
-    endpoints belongs to one `database`. That for configured destinations may have the jobs of several
-    (`relay.pipeline.junction`).
+    `group` owns the tasks, and `wake` asks for a claim for a destination that has free capacity again. The configured
+    destinations have one dispatcher for all databases (`relay.pipeline.junction`). An endpoint is a row of one
+    database, which is the `owner` of its dispatcher.
     """
 
     def __init__(
@@ -42,37 +53,30 @@ class Dispatcher:
         destinations: ServedDestinations,
         *,
         group: asyncio.TaskGroup,
-        deliver: Deliver,
-        settle: Callable[[Settlement], None],
-        remaining_s: Callable[[Job], float],
         wake: Callable[[str], None],
-        look_ahead: Callable[[Job, Destination], None],
         slots: SharedSlots,
         payloads: PayloadBudget,
         rng: random.Random,
-        database: str = "",
+        owner: str = "",
     ) -> None:
+        #: The stages of each database, from before its first claim until `detach`.
+        self.stages: dict[str, Stages] = {}
         self._destinations = destinations
-        self._database = database
-        self._queues = {name: DestinationQueue(each, database) for name, each in destinations.items()}
+        self._owner = owner
+        self._queues = {name: DestinationQueue(each, owner) for name, each in destinations.items()}
         # The queues of removed destinations that have open requests. If one is added again, these still use up slots.
         self._removed: dict[str, DestinationQueue] = {}
-        self._deliver = deliver
-        self._settle = settle
-        self._remaining_s = remaining_s
         self._wake = wake
-        self._look_ahead = look_ahead
         self._payloads = payloads
         self._slots = slots
-        slots.on_admitted[database] = self._on_admitted
+        slots.on_admitted[owner] = self._on_admitted
         self._rng = rng
         self._group = group
         # A task must not inherit the context of the database whose claim happens to start it.
         self._context = contextvars.copy_context()
         # Each task, with the database of its current job.
         self._tasks: dict[asyncio.Task[None], str] = {}
-        self._stopping = False
-        # The databases that have stopped while others go on.
+        # The databases that start no more jobs.
         self._stopped: set[str] = set()
         destinations.watch(self._on_replaced)
 
@@ -89,7 +93,7 @@ class Dispatcher:
                 self._removed[name] = queues.pop(name)
                 continue
             known = queues.get(name) or self._removed.pop(name, None)
-            queues[name] = queue = known or DestinationQueue(destination, self._database)
+            queues[name] = queue = known or DestinationQueue(destination, self._owner)
             if queue.destination is not destination:
                 queue.configure(destination)
             if destination.tenancy is not None:
@@ -103,12 +107,10 @@ class Dispatcher:
             else:
                 removed = self._removed[name] if self._removed[name].open_requests else self._removed.pop(name)
                 removed.cancel_timer()
-                self._release_waiting(removed)
+                self._release_all(removed, removed.pop_all())
 
     def capacity(self, name: str) -> Capacity:
         """How many jobs may be claimed for a destination now. If any, their slots are kept until `report_backlog`."""
-        if self._stopping:
-            return Capacity(0, 0)
         queue = self._queues[name]
         capacity = self._slots.reserve(queue, time.monotonic())
         if queue.waiting and queue.spare_slots:
@@ -176,14 +178,16 @@ class Dispatcher:
         for job in jobs:
             current = self._queues.get(job.destination)
             queue = current or self._removed.get(job.destination)
-            if queue is not None and job.key in queue.open_requests:
+            if job.database in self._stopped:
+                self._return(job)
+            elif queue is not None and job.key in queue.open_requests:
                 if (older := queue.open_requests[job.key]) is not None:
                     self._count_bytes(queue, -len(older.body))
                 self._count_bytes(queue, len(job.body))
                 queue.open_requests[job.key] = job
-            elif current is None or (self._payloads.held > self._payloads.most and current.bytes_held):
+            elif current is None or (self._payloads.held > self._payloads.size and current.bytes_held):
                 # While the claim was under way, the destination was removed, or other databases used up the bytes.
-                self._settle(Settlement(job, "pending", charged=False))
+                self._return(job)
             else:
                 self._count_bytes(current, len(job.body))
                 self._admit(current, job, ahead=ahead)
@@ -200,7 +204,7 @@ class Dispatcher:
             self._discard(queue, job, discard)
         elif may_be_superseded(job, destination) and not self._must_not_wait(queue, job):
             queue.undecided[job.token, job.database] = job
-            self._look_ahead(job, destination)
+            self.stages[job.database].look_ahead(job, destination)
         else:
             put(job)
 
@@ -223,20 +227,15 @@ class Dispatcher:
         else:
             self._discard(queue, job, discard)
 
-    def stop(self, database: str | None = None) -> None:
-        """Starts no more jobs of one database, or of any, and releases the waiting ones; open requests go on."""
-        if database is None:
-            self._stopping = True
-            self._slots.forget(self._queues.values())
-        else:
-            self._stopped.add(database)
+    def stop(self, database: str) -> None:
+        """Starts no more jobs of a database, and releases its waiting ones; its open requests go on."""
+        self._stopped.add(database)
         for queue in self._queues.values():
-            if self._stopping:
-                queue.cancel_timer()
-            self._release_waiting(queue, database)
+            if queue.waiting or queue.undecided:
+                self._release_all(queue, queue.pop_of(database))
 
-    async def drain(self, timeout_s: float, database: str | None = None) -> int:
-        """Waits up to `timeout_s` seconds for the open requests of one database, or of all; then cuts off the rest.
+    async def drain(self, database: str, timeout_s: float) -> int:
+        """Waits up to `timeout_s` seconds for the open requests of a database; then cuts off the rest.
 
         Their jobs are released: the attempt is not charged. Returns how many they are.
         """
@@ -250,29 +249,36 @@ class Dispatcher:
             await asyncio.wait(late)
         return len(late)
 
-    def cut_off(self, database: str | None = None) -> None:
-        """Cuts off the open requests of one database, or of all, at once and releases their jobs."""
+    def cut_off(self, database: str) -> None:
+        """Cuts off the open requests of a database at once and releases their jobs."""
         # A task that is cancelled before its first step would not release its job. So the tasks are cancelled in the
         # next turn of the event loop, when all of them have begun.
         asyncio.get_running_loop().call_soon(self._cancel_tasks, database)
 
-    def close(self, database: str | None = None) -> None:
-        """Leaves nothing of one database, or of this dispatcher, in what the databases share; after `drain`."""
-        if database is None:
-            self._slots.forget(self._queues.values())
-            del self._slots.on_admitted[self._database]
-            return
+    def detach(self, database: str) -> None:
+        """Lets go of a database's stages, after `drain`."""
+        del self.stages[database]
         self._stopped.discard(database)
         for name, queue in self._queues.items():
-            queue.forget(database)
             # The requests that were cut off have left their slots free.
             if queue.waiting or queue.backlog:
                 self.reconsider(name)
 
-    def _tasks_of(self, database: str | None) -> list[asyncio.Task[None]]:
-        return [task for task, its in self._tasks.items() if database in {None, its} and not task.done()]
+    def withdraw(self) -> None:
+        """Keeps only the slots of open requests, since the dispatcher's owner has stopped."""
+        self._slots.forget(self._queues.values())
+        for queue in self._queues.values():
+            queue.cancel_timer()
 
-    def _cancel_tasks(self, database: str | None) -> list[asyncio.Task[None]]:
+    def close(self) -> None:
+        """Leaves nothing in what the dispatchers share, after `drain`."""
+        self.withdraw()
+        del self._slots.on_admitted[self._owner]
+
+    def _tasks_of(self, database: str) -> list[asyncio.Task[None]]:
+        return [task for task, its in self._tasks.items() if its == database and not task.done()]
+
+    def _cancel_tasks(self, database: str) -> list[asyncio.Task[None]]:
         return [task for task in self._tasks_of(database) if task.cancel()]
 
     def _start(self, queue: DestinationQueue) -> None:
@@ -285,18 +291,18 @@ class Dispatcher:
             task.add_done_callback(self._tasks.pop)
         # A destination that fails may wait in line for minutes.
         stuck = queue.account.waits and queue.account.fails
-        if queue.waiting and (self._stopping or stuck or queue.flow.gives_up(now_s)):
-            self._release_waiting(queue)
-        if not self._stopping and self._serves(queue):
+        if queue.waiting and (stuck or queue.flow.gives_up(now_s)):
+            self._release_all(queue, queue.pop_all())
+        if self._serves(queue):
             queue.set_timer(now_s, self._on_timer)
 
     def _next(self, queue: DestinationQueue, now_s: float) -> Job | None:
         """Takes a slot for the next waiting job and returns the job, or None if none can start."""
-        while not self._stopping and (job := queue.pop_startable(now_s)) is not None:
+        while (job := queue.pop_startable(now_s)) is not None:
             if discard := expiry(job, queue.destination, now_s):
                 self._discard(queue, job, discard)
             # The lease has to cover the attempt and its settle. The configuration is checked for the same margin.
-            elif self._remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
+            elif self.stages[job.database].remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
                 self._release(queue, job)
             elif self._slots.take_one(queue, now_s):
                 queue.start(job, now_s)
@@ -312,7 +318,7 @@ class Dispatcher:
         while job is not None:
             self._tasks[task] = job.database
             try:
-                result = await self._deliver(job, queue.destination)
+                result = await self.stages[job.database].deliver(job, queue.destination)
             except asyncio.CancelledError:
                 if (newest := queue.cut_off(job)) is not None:
                     self._count_bytes(queue, -len(job.body))
@@ -340,7 +346,8 @@ class Dispatcher:
             settlement = self._settle_newest(queue, newest, settlement)
         if not queue.open_requests and self._removed.get(job.destination) is queue:
             self._slots.forget([self._removed.pop(job.destination)])
-        self._settle(settlement.with_chain() if self._may_chain(queue, settlement, now_s) else settlement)
+        chains = self._may_chain(queue, settlement, now_s)
+        self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
 
     def _settle_newest(self, queue: DestinationQueue, newest: Job, settlement: Settlement) -> Settlement:
         """Returns the settlement of a request whose job was claimed again while it was open."""
@@ -360,32 +367,37 @@ class Dispatcher:
 
     def _may_chain(self, queue: DestinationQueue, settlement: Settlement, now_s: float) -> bool:
         """Whether the lane's next job may take over the slot in the settle's transaction."""
-        if settlement.job.entity_key is None or settlement.status == "pending" or settlement.holds_lane:
+        job = settlement.job
+        if job.entity_key is None or settlement.status == "pending" or settlement.holds_lane:
             return False
-        if queue.destination.max_in_flight_total is not None and self._remaining_s(settlement.job) <= 0:
+        if queue.destination.max_in_flight_total is not None and self.stages[job.database].remaining_s(job) <= 0:
             return False  # the job may be running elsewhere, so the next one would not replace it
         # A superseded job has not used its lane's turn, and passes it on.
         superseded = settlement.discard is not None and settlement.discard.reason == "superseded"
         free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s)
-        turn = superseded or (free and settlement.job.chained < CHAIN_LIMIT)
-        return turn and self._serves(queue) and not self._stopping and settlement.job.database not in self._stopped
+        turn = superseded or (free and job.chained < CHAIN_LIMIT)
+        return turn and self._serves(queue) and job.database not in self._stopped
 
     def _discard(self, queue: DestinationQueue, job: Job, discard: Discard) -> None:
         """Settles a job that a rule discards. It has taken no slot, so flow control learns nothing of it."""
         now_s = time.monotonic()
         self._count_bytes(queue, -len(job.body))
         settlement = Settlement(job, "discarded", charged=False, discard=discard)
-        self._settle(settlement.with_chain() if self._may_chain(queue, settlement, now_s) else settlement)
+        chains = self._may_chain(queue, settlement, now_s)
+        self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
         if discard.reason != "superseded":
             self._wake(queue.destination.name)
 
-    def _release_waiting(self, queue: DestinationQueue, database: str | None = None) -> None:
-        for job in queue.pop_all(database):
+    def _release_all(self, queue: DestinationQueue, jobs: Sequence[Job]) -> None:
+        for job in jobs:
             self._release(queue, job)
 
     def _release(self, queue: DestinationQueue, job: Job) -> None:
         self._count_bytes(queue, -len(job.body))
-        self._settle(Settlement(job, "pending", charged=False))
+        self._return(job)
+
+    def _return(self, job: Job) -> None:
+        self.stages[job.database].settle(Settlement(job, "pending", charged=False))
 
     def _count_bytes(self, queue: DestinationQueue, change: int) -> None:
         queue.bytes_held += change

@@ -1,4 +1,4 @@
-"""Decides how many jobs one of several databases may claim for a destination, and which of them are kept.
+"""Decides how many jobs one database may claim for a destination, and which of them are kept.
 
 A database is *quiet* for a destination until a claim leaves due jobs behind. It then has a *backlog*, and claims in its
 turn (`relay.rules.rota`). A quiet database claims at once, even while a backlog fills the slots, and its jobs get every
@@ -6,27 +6,30 @@ second slot that becomes free.
 
 No claim keeps capacity from another. So claims that run at the same time may bring more jobs than the slots can start
 soon. The queue takes one claim's worth too many, and the rest is released.
+
+A database whose own jobs fail waits on the destination's waitlist instead (`relay.rules.waitlist`).
 """
 
+import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import Job, Settlement
-from relay.model.discard import Discard
 from relay.pipeline.backlogs import QUICK_S, Backlogs
-from relay.pipeline.junction import Junction, Stages
-from relay.pipeline.queue import DestinationQueue
-from relay.rules.fair_slots import FairSlots
+from relay.pipeline.dispatch import Stages
+from relay.pipeline.junction import Junction
 from relay.rules.rota import Rota
 
 _NOTHING = Capacity(0, 0)
 
 
 class Inlet:
-    """One database's part of a junction. It has the methods of a `Dispatcher` that a database's stages call."""
+    """The part of the junction that belongs to a database while it is awake. `wake` asks it for a claim."""
 
-    def __init__(self, junction: Junction, database: str, stages: Stages) -> None:
+    def __init__(self, junction: Junction, database: str, stages: Stages, *, wake: Callable[[str], None]) -> None:
+        #: When it last got a job that no destination holds back, on the monotonic clock.
+        self.advanced_s = -math.inf
         self._junction = junction
         self._dispatcher = junction.dispatcher
         self._database = database
@@ -38,9 +41,7 @@ class Inlet:
         self._began_s = 0.0
         self._slow = False
         self._stopping = False
-        junction.stages[database] = stages
-
-    # Claims
+        junction.attach(database, stages, wake)
 
     def capacity(self, name: str) -> Capacity:
         """How many jobs this database may claim for a destination now. If none, it is woken in its turn."""
@@ -48,6 +49,11 @@ class Inlet:
             return _NOTHING
         now_s, database = time.monotonic(), self._database
         backlogs = self._junction.backlogs(name)
+        if backlogs.bars(database, now_s):
+            self._junction.leave_turns(database, backlogs)
+            backlogs.waitlist.join(database)
+            backlogs.call_later()
+            return _NOTHING
         rota = backlogs.rota_of(database)
         if rota is not None and not rota.has_turn(database):
             if backlogs.queue.wants_claim(now_s):
@@ -55,9 +61,11 @@ class Inlet:
             if not rota.has_turn(database):
                 return _NOTHING
         capacity = self._dispatcher.capacity(name)
-        ahead = rota is None and bool(backlogs.queue.waiting)
+        ahead = rota is None and self._has_company and bool(backlogs.queue.waiting)
         if ahead:
             capacity = backlogs.queue.capacity_ahead(now_s, capacity)
+        if database in backlogs.queue.blame.suspects:
+            capacity = Capacity(min(1, capacity.jobs), min(1, capacity.retries))
         if capacity.jobs:
             self._claims[name], self._began_s = (capacity.jobs, ahead), now_s
             return capacity
@@ -73,6 +81,16 @@ class Inlet:
         if not jobs:
             return
         now_s, queues = time.monotonic(), self._dispatcher.queues
+        if self._has_company:
+            self._accept_what_fits(jobs, now_s)
+        else:
+            self._dispatcher.accept(jobs)
+        for name, retry in {(job.destination, job.is_retry) for job in jobs}:
+            if name in queues and not queues[name].holds_back(now_s, retry=retry):
+                self.advanced_s = now_s
+
+    def _accept_what_fits(self, jobs: Sequence[Job], now_s: float) -> None:
+        queues = self._dispatcher.queues
         claimed = {job.destination for job in jobs if not job.chained}
         room = {
             name: self._claims[name][0] + queues[name].room(now_s)
@@ -82,16 +100,14 @@ class Inlet:
         ahead, behind = list[Job](), list[Job]()
         for job in jobs:
             name = job.destination
-            if self._stopping:
-                self._release(job)
-            elif job.chained or name not in room:
+            if job.chained or name not in room:
                 behind.append(job)
             elif room[name] > 0 or job.key in queues[name].open_requests:
                 room[name] -= 1
                 (ahead if self._claims[name][1] else behind).append(job)
             else:
                 self._overbooked.add(name)
-                self._release(job)
+                self._settle(Settlement(job, "pending", charged=False))
         self._dispatcher.accept(ahead, ahead=True)
         self._dispatcher.accept(behind)
 
@@ -110,15 +126,21 @@ class Inlet:
             backlogs.retries[database] = None
         self._dispatcher.report_backlog(name, more=more, retries=retries, limit=limit)
         backlogs.publish()
-        # Without free payload bytes, the next database could claim nothing either.
-        if limit != "payload" and backlogs.queue.wants_claim(now_s):
+        # Without free payload bytes, the next database could claim nothing either. While the fleet is at its limit,
+        # only a slot that has become free meanwhile is worth another claim.
+        queue = backlogs.queue
+        in_vain = queue.destination.max_in_flight_total is not None and queue.flow.moved_s < self._began_s
+        if limit != "payload" and not in_vain and queue.wants_claim(now_s):
             backlogs.invite()
         if not retries:
             backlogs.invite_retries()
+        if database in backlogs.waitlist.line:
+            backlogs.waitlist.leave(database)
+            backlogs.call()
 
     def will_wake(self, name: str) -> bool:
-        """See `Dispatcher.will_wake`."""
-        return self._dispatcher.will_wake(name)
+        """See `Dispatcher.will_wake`. A database on the waitlist asks again, since a look may take it off."""
+        return self._database not in self._junction.backlogs(name).waitlist.line and self._dispatcher.will_wake(name)
 
     def bytes_held(self, name: str) -> int:
         """The payload bytes of a destination's jobs from all databases."""
@@ -128,49 +150,15 @@ class Inlet:
         """See `Dispatcher.bytes_left`."""
         return self._dispatcher.bytes_left()
 
-    def _rota(self, backlogs: Backlogs) -> Rota:
-        return backlogs.slow if self._slow else backlogs.quick
-
-    def _release(self, job: Job) -> None:
-        self._settle(Settlement(job, "pending", charged=False))
-
-    # What all databases share
-
-    @property
-    def slots(self) -> FairSlots:
-        """See `Dispatcher.slots`."""
-        return self._dispatcher.slots
-
-    @property
-    def queues(self) -> Mapping[str, DestinationQueue]:
-        """See `Dispatcher.queues`."""
-        return self._dispatcher.queues
-
-    def reconsider(self, name: str) -> None:
-        """See `Dispatcher.reconsider`."""
-        self._dispatcher.reconsider(name)
-
-    def on_seen(self, job: Job, discard: Discard | None) -> None:
-        """See `Dispatcher.on_seen`."""
-        self._dispatcher.on_seen(job, discard)
-
-    # The stop
-
     def stop(self) -> None:
         """Starts no more jobs of this database and releases its waiting ones; its open requests go on."""
         self._stopping = True
-        self._junction.leave_lines(self._database)
-        self._dispatcher.stop(self._database)
+        self._junction.stop(self._database)
 
-    async def drain(self, timeout_s: float) -> int:
-        """See `Dispatcher.drain`."""
-        return await self._dispatcher.drain(timeout_s, self._database)
+    @property
+    def _has_company(self) -> bool:
+        """Whether the claims of another database may overlap with this one's."""
+        return len(self._dispatcher.stages) > 1
 
-    def cut_off(self) -> None:
-        """See `Dispatcher.cut_off`."""
-        self._dispatcher.cut_off(self._database)
-
-    def close(self) -> None:
-        """Makes the junction forget this database, after `drain`."""
-        del self._junction.stages[self._database]
-        self._dispatcher.close(self._database)
+    def _rota(self, backlogs: Backlogs) -> Rota:
+        return backlogs.slow if self._slow else backlogs.quick

@@ -1,31 +1,22 @@
-"""Joins the claims of several databases in one dispatcher, so that a receiver does not notice how many there are."""
+"""Joins the claims of all databases in one dispatcher, so that a receiver does not notice how many there are.
+
+It has all that a replica knows of the configured destinations, which therefore outlasts the sleep of any database.
+"""
 
 import asyncio
 import random
-from collections.abc import Callable, Sequence
-from typing import NamedTuple
+import time
+from collections.abc import Callable, Mapping, Sequence
 
-from relay.model.delivery import Job, Settlement
-from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.pipeline.backlogs import Backlogs
-from relay.pipeline.dispatch import Deliver, Dispatcher
+from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.slots import SharedSlots
 
 
-class Stages(NamedTuple):
-    """What the dispatcher needs of one database's other stages; `Dispatcher` describes each."""
-
-    deliver: Deliver
-    settle: Callable[[Settlement], None]
-    remaining_s: Callable[[Job], float]
-    wake: Callable[[str], None]
-    look_ahead: Callable[[Job, Destination], None]
-
-
 class Junction:
-    """The dispatcher of the configured destinations for all databases, each of which has an `Inlet`."""
+    """The dispatcher of the configured destinations. Each database that is awake has an `Inlet` to it."""
 
     def __init__(
         self,
@@ -36,42 +27,99 @@ class Junction:
         payloads: PayloadBudget,
         rng: random.Random,
     ) -> None:
-        self.stages: dict[str, Stages] = {}
-        self._backlogs: dict[str, Backlogs] = {}
-        stages = self.stages
         self.dispatcher = Dispatcher(
-            destinations,
-            group=group,
-            deliver=lambda job, destination: stages[job.database].deliver(job, destination),
-            settle=lambda settlement: stages[settlement.job.database].settle(settlement),
-            remaining_s=lambda job: stages[job.database].remaining_s(job),
-            wake=self._on_capacity,
-            look_ahead=lambda job, destination: stages[job.database].look_ahead(job, destination),
-            slots=slots,
-            payloads=payloads,
-            rng=rng,
+            destinations, group=group, wake=self._on_capacity, slots=slots, payloads=payloads, rng=rng
         )
+        #: For each database in the list, until `forget`: what to do if a destination calls it while it sleeps.
+        self.on_call: dict[str, Callable[[], None]] = {}
+        # For each database that claims: what asks it for a claim.
+        self._wakes: dict[str, Callable[[str], None]] = {}
+        self._backlogs: dict[str, Backlogs] = {}
         destinations.watch(self._on_replaced)
 
     def backlogs(self, name: str) -> Backlogs:
         """The databases that wait to claim for a destination."""
         if (found := self._backlogs.get(name)) is None:
-            found = Backlogs(self.dispatcher.queues[name], lambda database: self._wake(database, name))
-            self._backlogs[name] = found
+            found = self._backlogs[name] = Backlogs(
+                self.dispatcher.queues[name],
+                wake=lambda database: self._wake(database, name),
+                call=lambda database: self._call(database, name),
+            )
         return found
 
-    def leave_lines(self, database: str) -> None:
-        """Passes the turns of a database on, since it claims no more."""
-        for each in self._backlogs.values():
-            had_turn = each.quick.has_turn(database) or each.slow.has_turn(database)
-            each.leave(database)
-            each.publish()
-            if had_turn:
-                each.invite()
+    # A database that is awake
+
+    def attach(self, database: str, stages: Stages, wake: Callable[[str], None]) -> None:
+        """Takes the jobs of a database from now on, until `stop`."""
+        self.dispatcher.stages[database], self._wakes[database] = stages, wake
+
+    def leave_turns(self, database: str, backlogs: Backlogs) -> None:
+        """Passes a database's turn at one destination on."""
+        had_turn = backlogs.quick.has_turn(database) or backlogs.slow.has_turn(database)
+        backlogs.leave(database)
+        backlogs.publish()
+        if had_turn:
+            backlogs.invite()
+
+    def stop(self, database: str) -> None:
+        """Passes the turns of a database on, since it claims no more; see `Dispatcher.stop`."""
+        if self._wakes.pop(database, None) is not None:
+            for each in self._backlogs.values():
+                self.leave_turns(database, each)
+            self.dispatcher.stop(database)
+
+    def has_waiting(self, database: str) -> bool:
+        """Whether a claimed job of a database waits for a slot."""
+        return any(each.waiting and each.has_waiting(database) for each in self.dispatcher.queues.values())
+
+    # A database that may sleep
+
+    def held(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
+        """The destinations that would hold back a first attempt, or a retry, of a database.
+
+        While it is `waking`, those that have called it do not. Otherwise one that is awake could take its every turn.
+        """
+        now_s = time.monotonic()
+        return [
+            name
+            for name, each in self._backlogs.items()
+            if not (waking and database in each.waitlist.called)
+            and (each.queue.holds_back(now_s, retry=retry) or each.bars(database, now_s))
+        ]
+
+    def line_up(self, database: str, held: Mapping[str, bool]) -> None:
+        """Puts a database on the waitlists of these destinations and of no others; True is for only retries."""
+        for name, each in self._backlogs.items():
+            if name in held:
+                each.waitlist.join(database, retries=held[name])
+                each.call()
+            elif database in each.waitlist.line:
+                each.waitlist.leave(database)
+                each.call()
+
+    def resume(self, ages_s: Mapping[str, float], asked_s: float) -> None:
+        """Applies the resumes that an operator has made, so many seconds before a question that began at `asked_s`."""
+        now_s, queues = time.monotonic(), self.dispatcher.queues
+        for name, age_s in ages_s.items():
+            if name in queues and queues[name].resume(asked_s - age_s, now_s):
+                self.dispatcher.reconsider(name)
+
+    def forget(self, database: str) -> None:
+        """Forgets a database that has left the list."""
+        self.line_up(database, {})
+        del self.on_call[database]
+        for queue in self.dispatcher.queues.values():
+            queue.forget(database)
 
     def _wake(self, database: str, name: str) -> None:
-        if stages := self.stages.get(database):
-            stages.wake(name)
+        if wake := self._wakes.get(database):
+            wake(name)
+
+    def _call(self, database: str, name: str) -> None:
+        if wake := self._wakes.get(database):
+            wake(name)
+        else:
+            self.on_call[database]()
 
     def _on_capacity(self, name: str) -> None:
         if backlogs := self._backlogs.get(name):
@@ -80,5 +128,5 @@ class Junction:
 
     def _on_replaced(self, names: Sequence[str]) -> None:
         for name in names:
-            if name not in self.dispatcher.queues:
-                self._backlogs.pop(name, None)
+            if name not in self.dispatcher.queues and (removed := self._backlogs.pop(name, None)):
+                removed.close()

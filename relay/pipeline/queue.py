@@ -10,8 +10,9 @@ from collections.abc import Callable
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job, Key, Token
 from relay.model.destination import Destination
+from relay.rules.blame import Blame
 from relay.rules.fair_slots import Account
-from relay.rules.flow_control import SHORTAGE_S, FlowControl
+from relay.rules.flow_control import SHORTAGE_S, FlowControl, Signal
 from relay.rules.shares import NO_SHARE
 from relay.telemetry import event
 from relay.telemetry.sources import Slots
@@ -38,6 +39,7 @@ class DestinationQueue:
     def __init__(self, destination: Destination, database: str = "") -> None:
         self.destination = destination
         self.flow = FlowControl(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s)
+        self.blame = Blame()
         self._limit_share()
         if destination.tenancy is not None:
             self.flow.narrow(_FIRST_WINDOW)
@@ -152,19 +154,44 @@ class DestinationQueue:
             self._ahead -= 1
         return job
 
-    def pop_all(self, database: str | None) -> list[Job]:
-        """Removes and returns the waiting and undecided jobs of one database, or of all."""
-        jobs = [job for job in (*self.waiting, *self.undecided.values()) if database in {None, job.database}]
-        if jobs:
-            self.waiting = deque(job for job in self.waiting if database not in {None, job.database})
-            self.waiting_retries = sum(job.is_retry for job in self.waiting)
-            self.undecided = {key: job for key, job in self.undecided.items() if database not in {None, job.database}}
+    def pop_all(self) -> list[Job]:
+        """Removes and returns the waiting and undecided jobs."""
+        jobs = [*self.waiting, *self.undecided.values()]
+        self.waiting, self.waiting_retries, self.undecided = deque(), 0, {}
         return jobs
 
+    def pop_of(self, database: str) -> list[Job]:
+        """The same for the jobs of one database."""
+        jobs = [job for job in (*self.waiting, *self.undecided.values()) if job.database == database]
+        if jobs:
+            self.waiting = deque(job for job in self.waiting if job.database != database)
+            self.waiting_retries = sum(job.is_retry for job in self.waiting)
+            self.undecided = {key: job for key, job in self.undecided.items() if job.database != database}
+        return jobs
+
+    def has_waiting(self, database: str) -> bool:
+        """Whether a claimed job of a database has not started yet."""
+        return any(job.database == database for job in (*self.waiting, *self.undecided.values()))
+
+    def has_request(self, database: str) -> bool:
+        """Whether a request of a database is open."""
+        return any(its == database for _, _, its in self.open_requests)
+
     def forget(self, database: str) -> None:
-        """Forgets the attempts of a database that has left."""
+        """Forgets the attempts of a database that has left the list."""
         self._last_failure.pop(database, None)
         self._delivered_s.pop(database, None)
+        self.blame.forget(database)
+
+    def resume(self, at_s: float, now_s: float) -> bool:
+        """See `FlowControl.resume`."""
+        ended = [each.resume(at_s, now_s) for each in (self.flow, *self.blame.breakers.values())]
+        return any(ended)
+
+    def holds_back(self, now_s: float, *, retry: bool) -> bool:
+        """Whether a further job would have to wait for long, for flow control or for the connection budget."""
+        backlog = self.backlog or (retry and self.retry_backlog)
+        return self.account.waits or self.flow.holds_back(now_s, retry=retry, backlog=backlog)
 
     def pop_surplus(self, now_s: float) -> Job | None:
         """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
@@ -271,7 +298,10 @@ class DestinationQueue:
 
     def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> None:
         """Frees the slot of a finished attempt; logs once when the circuit breaker opens, and once when it closes."""
-        self.flow.finish(result.signal, now_s, rng, result.retry_after_s, retry=job.is_retry)
+        signal, took_s = result.signal, result.settlement.duration_s or 0.0
+        if signal != "success" or self.blame.failed:
+            signal = self._judge(job.database, result, now_s, rng)
+        self.flow.finish(signal, now_s, rng, result.retry_after_s, retry=job.is_retry, took_s=took_s)
         self._finished += 1
         if now_s - self._counted_since_s > _AHEAD_S:
             self._finished_per_s = self._rate_per_s(now_s)
@@ -285,6 +315,8 @@ class DestinationQueue:
             if (health := result.settlement.health) is not None and health.version != tenancy.version:
                 self.flow.end_wait(now_s)
             return  # a customer's outage is nothing for the operator's log
+        if signal == "success" and not self._breaker_reported:
+            return
         state = self.flow.state(now_s)
         if state == "open" and not self._breaker_reported:
             self._breaker_reported = True
@@ -294,6 +326,29 @@ class DestinationQueue:
         elif state == "closed" and self._breaker_reported:
             self._breaker_reported = False
             event(logging.INFO, "breaker_closed", destination=self.destination.name)
+
+    def _judge(self, database: str, result: AttemptResult, now_s: float, rng: float) -> Signal:
+        """Returns what an attempt says about the destination; logs when a database gets or loses its own breaker."""
+        failure, had_breaker = result.settlement.failure, database in self.blame.breakers
+        by_job = result.signal == "failure" and failure is not None and (failure.status or 0) // 100 == 5
+        closed = self.flow.state(now_s) == "closed"
+        signal = self.blame.judge(
+            database, result.signal, now_s, rng, by_job=by_job and not result.retry_after_s, closed=closed
+        )
+        name = self.destination.name
+        if failure is not None and not had_breaker and database in self.blame.breakers:
+            why, trace_id = failure.detail, failure.trace_id
+            event(
+                logging.WARNING,
+                "database_breaker_opened",
+                database=database,
+                destination=name,
+                trace_id=trace_id,
+                why=why,
+            )
+        elif had_breaker and database not in self.blame.breakers:
+            event(logging.INFO, "database_breaker_closed", database=database, destination=name)
+        return signal
 
     def slots(self) -> Slots:
         """The used slots, the limit and the flow control's state."""
@@ -314,8 +369,11 @@ class DestinationQueue:
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
         """
         found: dict[str, object] = {}
-        if (state := self.flow.state(now_s)) != "closed":
-            found = {"breaker": state, "until": now_epoch_s + self.flow.wait_s(now_s)}
+        flow = self.flow if self.flow.wait_s(now_s) else self.blame.breakers.get(database, self.flow)
+        if (state := flow.state(now_s)) != "closed":
+            found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
+        if state == "held":
+            found["since"] = now_epoch_s - (now_s - flow.since_s)
         if self.backlog and (self.destination.max_in_flight_total or self.destination.rate_per_s_total):
             found["limited"] = True
         if limit := self._limit(now_s):

@@ -16,18 +16,16 @@ class SharedSlots:
     """The slots of the connection budget. A queue holds one for each request in flight.
 
     It holds spare ones from when a claim is planned until that claim has returned. Otherwise the destinations of one
-    claim would all count on the same free slots, and their jobs would have to be released. If the slots are
-    `shared` by several databases, spare ones lapse after a second, since the claim at a silent database returns only
-    after its timeout.
+    claim would all count on the same free slots, and their jobs would have to be released. Spare slots lapse
+    after a second, since the claim at a silent database returns only after its timeout.
     """
 
-    def __init__(self, rule: FairSlots, *, shared: bool = False) -> None:
+    def __init__(self, rule: FairSlots) -> None:
         #: The rule. Other threads may read its counts.
         self.rule = rule
         #: For each `Account.database`: what gets the name of a destination that waited in line and now holds a slot.
         self.on_admitted: dict[str, Callable[[str], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
-        self._shared = shared
         # The queues that may hold spare slots, and since when; the oldest first.
         self._spare: dict[DestinationQueue, float] = {}
         self._lapse_timer: asyncio.TimerHandle | None = None
@@ -54,7 +52,7 @@ class SharedSlots:
 
     def let_lapse(self, queue: DestinationQueue, now_s: float) -> None:
         """Makes sure that the queue's spare slots are given back, even if no claim ends."""
-        if self._shared and queue.spare_slots:
+        if queue.spare_slots:
             self._spare.setdefault(queue, now_s)
             if self._lapse_timer is None:
                 self._lapse_timer = asyncio.get_running_loop().call_later(_LAPSE_S, self._on_lapse)

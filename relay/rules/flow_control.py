@@ -27,6 +27,8 @@ ones. Rate tokens, and a window of one, are not divided: there, claims search fo
 If the replica lacked a resource of its own for an attempt, the state stays. For a second, jobs then start only in place
 of those that are still in flight.
 
+An operator's resume ends every wait that began before it, whenever the replica learns of it.
+
 The rate limits apply in every state. `max_in_flight` and `rate_per_s` are this replica's own: n replicas allow n times
 as much. A limit for the whole fleet allows this replica its share of it (`relay/rules/shares.py`).
 """
@@ -47,6 +49,8 @@ LONGEST_OPEN_S = 60.0
 OPEN_JITTER = 0.25
 RETRIES_SHARE = 0.75
 SHORTAGE_S = 1.0
+# A slot that stays taken for so long is not worth a database's waiting awake.
+SLOW_S = 0.5
 
 
 def signal(result: Result) -> Signal:
@@ -87,7 +91,13 @@ class FlowControl:
         self._open_s = 0.0
         self._until_s = -math.inf
         self._waiting: Literal["open", "held"] = "open"
+        #: When the last wait began.
+        self.since_s = -math.inf
+        self._resumed_s = -math.inf
         self._probing = False
+        #: When an attempt last ended, or began as the only one.
+        self.moved_s = -math.inf
+        self._slow = False
         self._short_until_s = -math.inf
         self._short_window = 0
 
@@ -150,6 +160,33 @@ class FlowControl:
         most = max(1, int(RETRIES_SHARE * self._window))
         return max(0, min(self.free(now_s), most - self._retries_in_flight))
 
+    def free_alone(self, now_s: float, *, retry: bool) -> int:
+        """How many first attempts, or retries, may start now, apart from a limit for the whole fleet.
+
+        A replica has no share of that limit while its database sleeps.
+        """
+        free = self._slots(now_s)
+        if self._own is not None:
+            free = min(free, self._own.whole(now_s))
+        if retry:
+            free = min(free, max(1, int(RETRIES_SHARE * self._window)) - self._retries_in_flight)
+        return max(0, free)
+
+    def holds_back(self, now_s: float, *, retry: bool, backlog: bool) -> bool:
+        """Whether a further job would have to wait for long. `backlog` says that other jobs wait for their turn.
+
+        Slots that quick attempts fill hold no job back, since one is free again at once.
+        """
+        if not self._closed:
+            return not self.free_alone(now_s, retry=retry)
+        slow = self.in_flight > 0 and (self._slow or not self.is_moving(now_s))
+        limited = slow or self._own is not None or self.is_short(now_s)
+        return limited and (backlog or not self.free_alone(now_s, retry=retry))
+
+    def is_moving(self, now_s: float) -> bool:
+        """Whether a slot has lately become free."""
+        return now_s - self.moved_s < SLOW_S
+
     def is_short(self, now_s: float) -> bool:
         """Whether the replica has lacked a resource for an attempt within the last second."""
         return now_s < self._short_until_s
@@ -185,8 +222,9 @@ class FlowControl:
             raise ValueError(f"cannot take a slot: {self.in_flight} of {self._max_in_flight} jobs are in flight")
         for bucket in self._buckets:
             bucket.take(now_s)
-        if self.in_flight == 0 and self.state(now_s) == "half_open":
-            self._probing = True
+        if self.in_flight == 0:
+            self.moved_s = now_s
+            self._probing = self._probing or self.state(now_s) == "half_open"
         self.in_flight += 1
         self._retries_in_flight += retry
 
@@ -197,13 +235,21 @@ class FlowControl:
             bucket.put_back()
 
     def finish(
-        self, outcome: Signal, now_s: float, rng: float, retry_after_s: float | None = None, *, retry: bool = False
+        self,
+        outcome: Signal,
+        now_s: float,
+        rng: float,
+        retry_after_s: float | None = None,
+        *,
+        retry: bool = False,
+        took_s: float = 0.0,
     ) -> None:
         """Returns the slot of a finished attempt, and draws the conclusions from its outcome.
 
         `retry_after_s` counts with a failure only. `rng` (0 <= rng < 1) feeds the jitter of the open time.
         """
         self._free_slot(retry=retry)
+        self.moved_s, self._slow = now_s, took_s >= SLOW_S
         probe, self._probing = self._probing, False
         if outcome == "success" and (self._closed or probe):
             self._succeeded()
@@ -213,13 +259,23 @@ class FlowControl:
         elif outcome == "shortage":
             self._short_until_s, self._short_window = now_s + SHORTAGE_S, self.in_flight
 
-    def hold(self, now_s: float, wait_s: float) -> None:
-        """Sends nothing for `wait_s` seconds, as a Retry-After requests. Ignored if the current wait is longer."""
-        wait_s = min(wait_s, self._retry_after_cap_s)
-        if wait_s > 0.0 and (self._closed or now_s + wait_s > self._until_s):
+    def hold(self, now_s: float, wait_s: float, *, since_s: float = math.inf) -> None:
+        """Sends nothing for `wait_s` seconds, as a Retry-After requests. Ignored if the current wait is longer.
+
+        Another replica may have got the request earlier, at `since_s`.
+        """
+        wait_s, since_s = min(wait_s, self._retry_after_cap_s), min(since_s, now_s)
+        if wait_s > 0.0 and since_s >= self._resumed_s and (self._closed or now_s + wait_s > self._until_s):
             self._closed = False
             self._waiting = "held"
-            self._until_s = now_s + wait_s
+            self.since_s, self._until_s = since_s, now_s + wait_s
+
+    def resume(self, at_s: float, now_s: float) -> bool:
+        """Applies an operator's resume that was made at `at_s`. Returns whether it has ended a wait."""
+        self._resumed_s = max(self._resumed_s, at_s)
+        if ends := self.since_s < at_s and self.wait_s(now_s) > 0:
+            self.end_wait(now_s)
+        return ends
 
     def narrow(self, window: int) -> None:
         """Continues with at most this window, which grows as usual."""
@@ -259,4 +315,4 @@ class FlowControl:
             self._open_s = min(LONGEST_OPEN_S, max(FIRST_OPEN_S, 2 * self._open_s))
             self._closed = False
             self._waiting = "open"
-            self._until_s = now_s + self._open_s * (1.0 + OPEN_JITTER * rng)
+            self.since_s, self._until_s = now_s, now_s + self._open_s * (1.0 + OPEN_JITTER * rng)

@@ -27,6 +27,10 @@ class Rota:
         """Whether a database waits for a turn, or got the last one and has not ended it."""
         return database == self._holder or database in self._line
 
+    def waiting(self, now_s: float) -> list[str]:
+        """The databases that wait for a turn, or have one that has not lapsed."""
+        return [*self._line, *([self._holder] if self._holder is not None and now_s < self.lapses_s else [])]
+
     def has_turn(self, database: str) -> bool:
         """Whether a database got the last turn and has not ended it."""
         return database == self._holder

@@ -18,7 +18,6 @@ from relay.pipeline.slots import SharedSlots
 from relay.rules.fair_slots import FairSlots
 from relay.rules.tenant_slots import TenantSlots
 from relay.runtime.loops import Loops
-from relay.runtime.places import Server
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
 from relay.telemetry.tally import Tally
@@ -57,8 +56,7 @@ class Process:
         #: The section `endpoints` with its keys; None if it is absent.
         self.endpoint_policy = settings.resolved_endpoints()
         self.rng = random.Random()
-        #: If databases sleep: the places at each server, and how late this replica comes for its regular visits.
-        self.servers: dict[str, Server] = {}
+        #: How late this replica comes for its regular visits, if databases sleep.
         self.visit_lag = self.rng.random()
         #: Owns the task of every loop and of every delivery.
         self.group = asyncio.TaskGroup()
@@ -70,20 +68,12 @@ class Process:
         if self.endpoint_policy is not None and senders.endpoints is not None:
             limit = self.endpoint_policy.max_in_flight_per_tenant
             self.endpoint_budgets = self._budgets(TenantSlots(senders.endpoints.pool.size, limit))
-        #: The dispatcher that several databases share, or that outlasts the sleep of one; otherwise None.
-        self.junction: Junction | None = None
-        if self._has_members:
-            slots, payloads = self.configured_budgets
-            self.junction = Junction(self.destinations, group=self.group, slots=slots, payloads=payloads, rng=self.rng)
-
-    @property
-    def _has_members(self) -> bool:
-        return self.settings.databases.is_present or self.settings.database.sleeps
+        slots, payloads = self.configured_budgets
+        self.junction = Junction(self.destinations, group=self.group, slots=slots, payloads=payloads, rng=self.rng)
 
     def _budgets(self, rule: FairSlots) -> Budgets:
-        shared = self._has_members
         size = self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
-        return Budgets(SharedSlots(rule, shared=shared), PayloadBudget(size, shared=shared))
+        return Budgets(SharedSlots(rule), PayloadBudget(size))
 
     def retention(self) -> RetentionSection:
         """The section `retention`, as of the last reload."""

@@ -16,7 +16,6 @@ from relay.config import Settings, load, renewed
 from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
 from relay.errors import ConfigError
 from relay.model.loop import LoopName
-from relay.runtime.outbox.registry import report_differences
 from relay.runtime.replica import Replica
 from relay.telemetry import configure_logging, event
 
@@ -49,7 +48,6 @@ class Reloader:
         self._requested = False
         self._refused_why: str | None = None
         self._skipped: Mapping[str, str] = configuration.settings.broken_destinations()
-        self._comparison_due = False
 
     def request(self) -> None:
         """Makes the next step reload the configuration even if it has not changed."""
@@ -69,11 +67,6 @@ class Reloader:
         if requested or (steady and (polled != self._reloaded or self._refused_why)):
             self._reloaded = polled
             await self._reload(requested=requested)
-        # Each of several databases has a loop for this.
-        if self._comparison_due and self._replica.outbox is not None:
-            database, destinations = self._replica.outbox.database, self._configuration.destinations
-            await report_differences(database, self._started_with, destinations, self._skipped.keys())
-            self._comparison_due = False
         return _POLL_S if steady else _STEADY_S
 
     async def _reload(self, *, requested: bool) -> None:
@@ -126,7 +119,7 @@ class Reloader:
         for name, why in skipped.items():
             if self._skipped.get(name) != why:
                 event(logging.ERROR, "destination_skipped", destination=name, why=why)
-        self._configuration, self._skipped, self._comparison_due = wanted, skipped, True
+        self._configuration, self._skipped = wanted, skipped
 
     def _refuse(self, why: str, *, requested: bool) -> None:
         if requested or why != self._refused_why:

@@ -1,36 +1,29 @@
-"""One replica: a process and the outboxes that it serves, as signals, reloads, probes and metrics see them."""
+"""One replica: a process and the databases that it serves, as signals, reloads, probes and metrics see them.
+
+A single database is a list of one, whose name is empty, so that it gives no label and no header. All else that differs
+is decided here: the replica neither starts nor is ready without it, and never syncs it.
+"""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import logging
+from collections.abc import Callable, Mapping, Sequence
 
 from relay.config import Settings
 from relay.database.schema.migration import Comparison
+from relay.database.schema.problems import refuse_problems
 from relay.model.destination import Destination
 from relay.model.loop import LoopName
 from relay.model.sleep import Rest
 from relay.runtime.loop import Loop
-from relay.runtime.member import Member
-from relay.runtime.members import Members
-from relay.runtime.outbox.outbox import Outbox, outbox_pool
+from relay.runtime.outbox.registry import report_differences
 from relay.runtime.process import Process
-from relay.runtime.shutdown import cancel, stop_outbox
-from relay.runtime.sleep.sleeper import Sleeper
+from relay.runtime.serving.database import ServedDatabase, Terms
+from relay.runtime.serving.databases import ServedDatabases
+from relay.runtime.shutdown import cancel
 from relay.runtime.sources import sources
+from relay.runtime.startup import STARTUP_S, open_pool, retried, usable_schema
 from relay.telemetry.sources import Sources
-from relay.telemetry.tally import Gauge
-
-
-def _served(process: Process) -> Members | Sleeper | Outbox:
-    section = process.settings.database
-    if process.settings.databases.is_present:
-        return Members(process)
-    if section.sleeps:
-        return Sleeper(process, section, twin_of=_no_twin)
-    return Outbox(process, section, outbox_pool(process, section), process.tally)
-
-
-async def _no_twin(_member: Member) -> None:
-    return None
+from relay.telemetry.tally import Gauge, Tally
 
 
 class Replica:
@@ -38,81 +31,56 @@ class Replica:
 
     def __init__(self, process: Process) -> None:
         self.process = process
-        self._served = _served(process)
-        #: A single database that sleeps. The replica neither starts nor is ready without a single database.
-        self.sleeper = self._served if isinstance(self._served, Sleeper) else None
-        #: The outbox of a single database that never sleeps.
-        self.outbox = self._served if isinstance(self._served, Outbox) else None
-        #: Several databases, each of which is served whenever it can be.
-        self.several = self._served if isinstance(self._served, Members) else None
+        self._several = process.settings.databases.is_present
+        self._databases = ServedDatabases(process, self._terms, on_stopped=lambda _name: None)
+        self._single: ServedDatabase | None = None if self._several else self._databases.by_name[""]
         #: Whether the configuration on disk was refused. The previous one then stays in use.
         self.outdated = False
-        #: Whether it has begun to claim.
+        #: Whether it has begun to serve.
         self.started = False
         self._stop_requested = asyncio.Event()
 
-    @property
-    def members(self) -> Mapping[str, Member]:
-        """Each of several databases by name. Any thread may read them."""
-        return self.several.by_name if self.several else {}
+    def _terms(self) -> Terms:
+        process = self.process
+        if self._several:
+            return Terms(Tally(()), syncs=True, compared=None, sleep_level=logging.DEBUG)
+        return Terms(process.tally, syncs=False, compared=process.settings, sleep_level=logging.INFO)
 
-    @property
-    def outboxes(self) -> Sequence[Outbox]:
-        """The outboxes that are served now. Any thread may read them."""
-        return list(filter(None, [self.outbox, *(each.outbox for each in self._all_members.values())]))
+    async def check(self) -> str | None:
+        """Waits for a single database, and returns a sentence about its schema. Raises an error if it is unusable."""
+        if self._several:
+            return None
+        process, settings = self.process, self.process.settings
+        schema, destinations = await usable_schema(settings), list(process.destinations.values())
+        async with open_pool(
+            settings.database, process.connection_name, on_event_lost=process.report_lost_event
+        ) as pool:
+            await pool.wait(STARTUP_S)
+            await retried(lambda: refuse_problems(schema, pool))
+            await retried(lambda: report_differences(pool, settings, destinations, process.skipped))
+        return schema.sentence
 
-    @property
-    def _all_members(self) -> Mapping[str, Member]:
-        return {"": self.sleeper} if self.sleeper else self.members
-
-    def wake(self, name: str) -> bool:
-        """Looks for the jobs of a database at once; a single one has the name "". Returns whether the name is known."""
-        if member := self._all_members.get(name):
-            member.wake()
-            return True
-        if self.outbox is not None and not name:
-            self.outbox.wake()
-            return True
-        return False
-
-    def rest(self, name: str) -> Rest | None:
-        """Whether a database sleeps; None if the name is unknown, or if databases never sleep."""
-        member = self._all_members.get(name)
-        return member.rest if isinstance(member, Sleeper) else None
-
-    def gauges(self, name: str) -> Sequence[Gauge]:
-        """The latest sample of a database that may sleep."""
-        member = self._all_members.get(name)
-        return member.gauges if isinstance(member, Sleeper) else ()
-
-    async def run(self) -> None:
+    async def run(self, on_started: Callable[[], None] = lambda: None) -> None:
         """Runs until `stop`; then finishes what is in flight and writes its outcomes."""
         process = self.process
         async with process.group as group:
-            tasks = self.outbox.start() if self.outbox else []
-            own_tasks = process.loops.start(group)
-            if self.sleeper is not None:
-                own_tasks.append(group.create_task(self.sleeper.run(), name="database"))
-            self.started = True
+            tasks = [group.create_task(self._start(on_started), name="start"), *process.loops.start(group)]
             await self._stop_requested.wait()
             process.loops.stop()
             # A request that got its connection only late in the drain might be cut off, and then be sent twice.
             process.senders.stop_waiting()
-            if self.outbox is not None:
-                await stop_outbox(process, self.outbox, tasks)
-            if self.several is not None:
-                await self.several.stop()
-            if self.sleeper is not None:
-                self.sleeper.stop()
-                await self.sleeper.ended.wait()
-            await cancel(own_tasks)
+            await self._databases.ended()
+            await cancel(tasks)
+
+    async def _start(self, on_started: Callable[[], None]) -> None:
+        if self._single is not None:
+            await self._single.tried.wait()
+        self.started = True
+        on_started()
 
     def stop(self) -> None:
         """Ends `run`: no more jobs start, and those in flight may finish. A second call cuts them off."""
-        for outbox in self.outboxes:
-            if self.stopping:
-                outbox.cut_off()
-            outbox.stop()
+        self._databases.stop(cut_off=self.stopping)
         self._stop_requested.set()
 
     def configure(self, settings: Settings, destinations: Sequence[Destination]) -> None:
@@ -124,17 +92,30 @@ class Replica:
         self.process.settings = settings
         self.process.destinations.replace(destinations)
         self.process.skipped = settings.destination_names() - self.process.destinations.keys()
-        for outbox in self.outboxes:
-            outbox.on_configured()
         # Other changes, such as a renewed secret, make no job due, and must not start a serverless database.
-        if before != (set(self.process.destinations), settings.registry.generation):
-            for member in self._all_members.values():
-                if isinstance(member, Sleeper):
-                    member.visit_soon()
-        if self.several is not None:
-            self.process.loops.wake(LoopName.DATABASES)
+        may_make_due = before != (set(self.process.destinations), settings.registry.generation)
+        for each in self._databases.by_name.values():
+            if each.outbox is not None:
+                each.outbox.on_configured()
+            if may_make_due:
+                each.doubt()
+        self.process.loops.wake(LoopName.DATABASES)
 
-    # What the health probes and the metrics read
+    def wake(self, name: str) -> bool:
+        """Looks for the jobs of a database at once. Returns whether the name is known."""
+        if served := self._databases.by_name.get(name):
+            served.wake()
+        return served is not None
+
+    # What the health probes, the metrics and the dashboard read
+
+    def rest(self, name: str) -> Rest | None:
+        """Whether a database sleeps; None if the name is unknown."""
+        return served.rest if (served := self._databases.by_name.get(name)) else None
+
+    def gauges(self, name: str) -> Sequence[Gauge]:
+        """The latest sample of a database."""
+        return served.gauges if (served := self._databases.by_name.get(name)) else ()
 
     @property
     def stopping(self) -> bool:
@@ -149,29 +130,26 @@ class Replica:
     @property
     def schema(self) -> Comparison | None:
         """How a single database's schema compares with this version's; None before the first sample."""
-        outbox = self._single
+        outbox = self._single and self._single.outbox
         return outbox.maintenance.sampler.schema if outbox else None
 
     @property
     def fault(self) -> str | None:
-        """Why a single database that sleeps cannot be visited or woken."""
-        return self.sleeper.fault if self.sleeper else None
-
-    @property
-    def _single(self) -> Outbox | None:
-        return self.sleeper.outbox if self.sleeper else self.outbox
+        """Why a single database cannot be opened."""
+        return self._single.fault if self._single else None
 
     @property
     def loops(self) -> Sequence[Loop]:
         """The loops without which the replica is not ready: none of those of several databases."""
-        outbox = self._single
+        outbox = self._single and self._single.outbox
         return [*(outbox.loops if outbox else ()), *self.process.loops]
 
     @property
     def loops_by_database(self) -> Mapping[str, Sequence[Loop]]:
         """The loops of each of several databases."""
-        return {name: list(outbox.loops) for name, each in self.members.items() if (outbox := each.outbox)}
+        several = self._databases.by_name if self._several else {}
+        return {name: list(outbox.loops) for name, each in several.items() if (outbox := each.outbox)}
 
     def sources(self) -> Sources:
         """What the metrics are read from."""
-        return sources(self.process, self._served, outdated=lambda: self.outdated)
+        return sources(self.process, self._databases, several=self._several, outdated=lambda: self.outdated)

@@ -5,22 +5,20 @@ import contextlib
 import gc
 import logging
 import signal
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from typing import NoReturn
 
 from relay import __version__
 from relay.config import Settings
 from relay.config.changes import Configuration
 from relay.database.connection.faults import ERRORS, explained
-from relay.database.schema.problems import refuse_problems
 from relay.errors import RelayError
 from relay.http.limits import obtain_budget
-from relay.runtime.outbox.registry import report_differences
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
-from relay.runtime.startup import STARTUP_S, log_token_faults, open_pool, retried, usable_schema
+from relay.runtime.startup import log_token_faults
 from relay.runtime.watchdog import Watchdog
 from relay.telemetry import event, otlp
 from relay.telemetry.databases import most_labelled
@@ -51,14 +49,8 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
     most_databases = most_labelled(settings.web.metrics_databases, min(most, len(destinations)))
     series = Series(replica.sources(), most, most_databases)
     metrics = otlp.metrics(series, process.locked_by)
-    # Health and metrics are available even while the replica waits for the database or stops.
-    async with _web(replica, series), _single_database(replica) as schema, process.senders.opened(), _portal(replica):
-        for name, why in skipped.items():
-            event(logging.ERROR, "destination_skipped", destination=name, why=why)
-        for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
-            event(logging.WARNING, "connection_budget_low", why=why)
-        watchdog.forward_to(lambda number: _stop(replica, number))
-        reload_on_change(replica, Configuration(settings, destinations))
+
+    def on_started() -> None:
         event(
             logging.INFO,
             "replica_started",
@@ -71,31 +63,20 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
         )
         # With thousands of destinations, a collection that visits all their objects stops deliveries for 0.1 s.
         gc.freeze()
-        await replica.run()
-        # This comes first, because closing the connections takes seconds if the database is silent.
-        await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
+
+    # Health and metrics are available even while the replica waits for the database or stops.
+    async with _web(replica, series):
+        schema = await replica.check()
+        async with process.senders.opened(), _portal(replica):
+            for name, why in skipped.items():
+                event(logging.ERROR, "destination_skipped", destination=name, why=why)
+            for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
+                event(logging.WARNING, "connection_budget_low", why=why)
+            watchdog.forward_to(lambda number: _stop(replica, number))
+            reload_on_change(replica, Configuration(settings, destinations))
+            await replica.run(on_started)
+            await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
     event(logging.INFO, "replica_stopped", replica=process.locked_by)
-
-
-@contextlib.asynccontextmanager
-async def _single_database(replica: Replica) -> AsyncIterator[str | None]:
-    """Waits for a single database, and yields a sentence about its schema. Several databases do not delay the start."""
-    process, outbox = replica.process, replica.outbox
-    if replica.several is not None:
-        yield None
-        return
-    settings, destinations = process.settings, list(process.destinations.values())
-    schema = await usable_schema(settings)
-    lost = process.report_lost_event
-    database = outbox.database if outbox else open_pool(settings.database, process.connection_name, on_event_lost=lost)
-    async with contextlib.AsyncExitStack() as stack:
-        await stack.enter_async_context(database)
-        await database.wait(STARTUP_S)
-        await retried(lambda: outbox.prepare(schema) if outbox else refuse_problems(schema, database))
-        await retried(lambda: report_differences(database, settings, destinations, process.skipped))
-        if replica.sleeper is not None:
-            await stack.aclose()
-        yield schema.sentence
 
 
 def _web(replica: Replica, series: Series) -> contextlib.AbstractAsyncContextManager[None]:

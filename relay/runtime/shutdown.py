@@ -11,7 +11,6 @@ from collections.abc import Collection
 from typing import Any
 
 from relay.database.connection.faults import ERRORS
-from relay.maintenance.gauges import Sampler
 from relay.pipeline.settle import Settler
 from relay.runtime.outbox.outbox import Outbox
 from relay.runtime.process import Process
@@ -24,12 +23,6 @@ _CLOSING_S = 5.0
 _SAMPLE_S = 1.0
 # How long the server may take to cancel a statement before its connection is closed.
 _CANCEL_S = 0.5
-
-
-async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
-    """Ends its loops, and writes what they have delivered to outbox.traffic."""
-    await end_loops(process, outbox, tasks)
-    await write_last_sample(outbox.maintenance.sampler)
 
 
 async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
@@ -52,14 +45,15 @@ async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
         event(logging.ERROR, "outcomes_not_written", advice=advice)
 
 
-async def write_last_sample(sampler: Sampler) -> None:
-    """Writes the last attempts to outbox.traffic."""
+async def write_last_reports(outbox: Outbox) -> None:
+    """Writes the last attempts to outbox.traffic, and what they say about their destinations."""
 
     async def write() -> None:
         with contextlib.suppress(*ERRORS):
-            await sampler.step()
+            await outbox.maintenance.sampler.step()
+            await outbox.pipeline.configured.beat.report()
 
-    task = asyncio.create_task(write(), name="last sample")
+    task = asyncio.create_task(write(), name="last reports")
     await asyncio.wait([task], timeout=_SAMPLE_S)
     await cancel([task])
     if not task.cancelled():

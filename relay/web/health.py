@@ -16,7 +16,14 @@ from relay.database.schema.migration import Comparison
 from relay.model.loop import LoopName
 
 # These loops need no statement to succeed, so their progress does not show that the database answers.
-_WITHOUT_DATABASE = {LoopName.RELOAD, LoopName.REGISTRY, LoopName.GLANCE, LoopName.SUPERSEDE, LoopName.SCAN}
+_WITHOUT_DATABASE = {
+    LoopName.RELOAD,
+    LoopName.DATABASES,
+    LoopName.REGISTRY,
+    LoopName.GLANCE,
+    LoopName.SUPERSEDE,
+    LoopName.SCAN,
+}
 
 _FAULTS: Mapping[str, str] = {
     "database_away": "the database is unreachable",

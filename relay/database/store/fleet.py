@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.fingerprints import Fingerprints
 from relay.database.store.rows import as_jsonb
 from relay.model.destination import Destination
-from relay.model.fleet import Peer
+from relay.model.fleet import Peer, Reported
 from relay.model.served import ServedDestinations
 
 
@@ -20,6 +20,7 @@ class _BeatRow(NamedTuple):
     knows: bool
     rate_totals: Mapping[str, float]
     held: Mapping[str, float] | None
+    held_since: Mapping[str, float] | None
     to_compare: Sequence[str]
     woken: int
     resumed: Mapping[str, float] | None
@@ -31,19 +32,20 @@ class _BeatRow(NamedTuple):
 class Fleet:
     """The table outbox.replica, in which the replica `name` has its row."""
 
-    def __init__(self, database: Database, destinations: ServedDestinations, *, name: str) -> None:
+    def __init__(
+        self, database: Database, destinations: ServedDestinations, *, name: str, reported: Reported | None = None
+    ) -> None:
+        self.reported = reported or Reported()
         #: Unique to this process.
         self.name = name
         self._database = database
         self._started_s = time.monotonic()
-        #: When an operator ended all waits for a destination, as of the last beat, in seconds since the epoch.
+        #: How many seconds before the last beat an operator ended all waits for a destination.
         self.resumed: Mapping[str, float] = {}
         #: Whether jobs waited for a replica to route them, as of the last beat.
         self.routing_failed = False
         #: Whether jobs with an `expires_at` were to be checked, as of the last beat.
         self.expiring = False
-        # Deliveries that could not be recorded, since another session had their destination locked.
-        self._missed: list[tuple[Destination, str | None]] = []
         self._fingerprints = Fingerprints()
         # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
         self._stored: object = None
@@ -78,7 +80,7 @@ class Fleet:
         self.routing_failed = own is not None and own.routing_failed
         self.expiring = own is not None and own.expiring
         self._alone = len(found) < 2
-        return [Peer(row.name, row.knows, row.rate_totals, row.held or {}) for row in found]
+        return [Peer(row.name, row.knows, row.rate_totals, row.held or {}, row.held_since or {}) for row in found]
 
     async def fingerprint(self, now_epoch_s: float) -> None:
         """Computes the fingerprints that the last beat showed to be missing; the next beat publishes them.
@@ -94,7 +96,8 @@ class Fleet:
         the last report. Returns the destinations that were paused, each with the reason.
         """
         # Without the missed deliveries, the next failure would look like part of a long outage.
-        latest = {destination.name: (destination, error) for destination, error in (*outcomes, *self._missed)}
+        delivered = [(destination, None) for destination in self.reported.missed]
+        latest = {destination.name: (destination, error) for destination, error in (*outcomes, *delivered)}
         outcomes = list(latest.values())
         parameters = {
             "names": [destination.name for destination, _ in outcomes],
@@ -105,7 +108,7 @@ class Fleet:
         [found] = await self._database.transact(("health", parameters)) if outcomes else [[]]
         overdue = [(name, why) for name, why in found if why is not None]
         missed = {name for name, why in found if why is None}
-        self._missed = [(destination, None) for destination, _ in outcomes if destination.name in missed]
+        self.reported.missed = [destination for destination, _ in outcomes if destination.name in missed]
         pauses = [("pause", {"name": name, "why": why, "actor": self.name}) for name, why in overdue]
         paused = await self._database.transact(*pauses) if pauses else []
         return [each for each, found in zip(overdue, paused, strict=True) if found]

@@ -14,9 +14,8 @@ from relay.pipeline.claim.fronts import Fronts
 from relay.pipeline.claim.glance import Glance
 from relay.pipeline.claim.policy import ClaimPolicy
 from relay.pipeline.claim.scout import Scout
-from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.dispatch import Stages
 from relay.pipeline.inlet import Inlet
-from relay.pipeline.junction import Stages
 from relay.pipeline.supersede import Superseder
 from relay.runtime.outbox import waking
 from relay.runtime.outbox.trunk import Trunk
@@ -27,26 +26,20 @@ class Configured:
 
     def __init__(self, trunk: Trunk, discards: Discards, *, held_rows: Callable[[], float]) -> None:
         process, loops, store = trunk.process, trunk.loops, trunk.store
-        destinations, (slots, payloads) = trunk.destinations, process.configured_budgets
+        destinations, payloads = trunk.destinations, process.configured_budgets.payloads
         self._loops = loops
         stages = Stages(
             deliver=trunk.deliver_with(process.senders.configured),
             settle=trunk.settle,
             remaining_s=trunk.remaining_s,
-            wake=lambda name: self.claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
             look_ahead=self._look_ahead,
         )
-        self.dispatcher: Dispatcher | Inlet = (
-            Dispatcher(
-                destinations, group=process.group, **stages._asdict(), slots=slots, payloads=payloads, rng=process.rng
-            )
-            if process.junction is None
-            else Inlet(process.junction, trunk.name, stages)
-        )
+        self.dispatcher = process.junction.dispatcher
+        self.inlet = Inlet(process.junction, trunk.name, stages, wake=lambda name: self.claims.wake(name))  # noqa: PLW0108 - the policy needs the inlet first
         self.claims: ClaimPolicy = ClaimPolicy(
             destinations,
             process.settings.replica,
-            dispatcher=self.dispatcher,
+            dispatcher=self.inlet,
             flag=trunk.flag,
             wake_claim=lambda: loops.wake(LoopName.CLAIM),
             wake_scout=trunk.wake_scouts,
@@ -54,13 +47,14 @@ class Configured:
             rng=process.rng,
         )
         self._superseder = Superseder(discards, on_seen=self.dispatcher.on_seen)
-        self._fleet = Fleet(trunk.database, destinations, name=process.locked_by)
+        self._fleet = Fleet(trunk.database, destinations, name=process.locked_by, reported=trunk.reported)
+        self.beat = self._beat(trunk)
         claimer = Claimer(store, self.claims, on_claimed=trunk.on_claimed)
         scout = Scout(store, self.claims, fronts=Fronts(trunk.database, destinations), held_rows=held_rows)
         loops.add(LoopName.CLAIM, trunk.hold_back(payloads.counted(claimer.step)))
         loops.add(LoopName.SCOUT, scout.step)
         loops.add(LoopName.GLANCE, Glance(store, self.claims, crowded=lambda: self.dispatcher.slots.crowded).step)
-        loops.add(LoopName.BEAT, self._beat(trunk).step)
+        loops.add(LoopName.BEAT, self.beat.step)
         loops.add(LoopName.SUPERSEDE, self._superseder.step)
 
     async def leave_fleet(self) -> None:

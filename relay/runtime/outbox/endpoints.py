@@ -5,6 +5,7 @@ destination. The endpoints of all databases share those. The leases, the settler
 protocol are shared with the configured destinations.
 """
 
+import math
 import time
 from collections.abc import Sequence
 
@@ -18,7 +19,7 @@ from relay.model.served import ServedDestinations
 from relay.operator.endpoints.sealing import seal
 from relay.pipeline.claim.claimer import Claimer
 from relay.pipeline.claim.policy import ClaimPolicy
-from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.endpoints.cache import EndpointCache
 from relay.pipeline.endpoints.scout import EndpointScout
 from relay.runtime.loop import Step
@@ -43,16 +44,20 @@ class Endpoints:
         self.dispatcher = Dispatcher(
             served,
             group=process.group,
-            deliver=trunk.deliver_with(sender),
-            settle=self._on_outcome,
-            remaining_s=trunk.remaining_s,
             wake=lambda name: self._claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
-            look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
             slots=budgets.slots,
             payloads=budgets.payloads,
             rng=process.rng,
-            database=trunk.name,
+            owner=trunk.name,
         )
+        self.dispatcher.stages[trunk.name] = Stages(
+            deliver=trunk.deliver_with(sender),
+            settle=self._on_outcome,
+            remaining_s=trunk.remaining_s,
+            look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
+        )
+        #: When it last got a job, on the monotonic clock.
+        self.advanced_s = -math.inf
         self._claims: ClaimPolicy = ClaimPolicy(
             served,
             replica,
@@ -122,6 +127,8 @@ class Endpoints:
 
     def accept(self, jobs: Sequence[Job]) -> None:
         """Takes claimed jobs, and sends those whose endpoint is still as it was loaded."""
+        if jobs:
+            self.advanced_s = time.monotonic()
         screened = self.cache.screen(jobs)
         for settlement in screened.refused:
             self._settle(settlement)

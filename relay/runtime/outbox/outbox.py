@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import math
 import time
 from collections import Counter
+from collections.abc import Callable
 from functools import partial
 
 from relay.config.sections import DatabaseSection
@@ -13,10 +15,12 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
 from relay.database.store.clock import Clock
+from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.listen import Listener
+from relay.rules.serving import Load
 from relay.runtime.loops import Loops
 from relay.runtime.outbox import waking
 from relay.runtime.outbox.maintenance import Maintenance
@@ -53,20 +57,29 @@ def outbox_pool(process: Process, section: DatabaseSection) -> Database:
 class Outbox:
     """The outbox of one database, as `process` serves it.
 
-    The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `close` in this order.
+    The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `pipeline.close`.
+    `tally` and `reported` outlast it. `on_gap` is called when the connection string may lead to another server.
     """
 
-    def __init__(self, process: Process, section: DatabaseSection, database: Database, tally: Tally) -> None:
+    def __init__(
+        self,
+        process: Process,
+        section: DatabaseSection,
+        database: Database,
+        tally: Tally,
+        reported: Reported,
+        *,
+        on_gap: Callable[[], None],
+    ) -> None:
         name = process.connection_name
+        self._name = section.name
+        self._report_gap = on_gap
         self._process = process
         # A copy, so that the process keeps no watcher of a database that has left.
         self._destinations = ServedDestinations(process.destinations.values())
-        #: What this replica has done with its jobs. Every outbox has a new one, which it adds to outbox.traffic.
-        self.tally = tally
+        self._tally = tally
         tally.add(self._destinations)
         self._destinations.watch(tally.add)
-        #: Set when the connection string may lead to another server than before.
-        self.in_doubt = asyncio.Event()
         self.database = database
         #: The database's clock, which dates signatures; compared before the first claim and with every sample.
         self.clock = Clock()
@@ -79,6 +92,7 @@ class Outbox:
             name=section.name,
             destinations=self._destinations,
             tally=tally,
+            reported=reported,
             hears=lambda: self.listener.hears,
             held_rows=lambda: self.maintenance.sampler.held_rows,
         )
@@ -115,21 +129,24 @@ class Outbox:
         behind_s = max(each.behind_s for each in self.loops if each.name in _DELIVERING)
         return min(self.loops[LoopName.SCOUT].succeeded_s, time.monotonic() - behind_s)
 
-    @property
-    def has_jobs(self) -> bool:
-        """Whether this replica has claimed a job whose outcome is not written yet."""
-        return self.pipeline.leases.held > 0 or not self.pipeline.settler.empty
-
-    @property
-    def has_fault(self) -> bool:
-        """Whether a loop cannot use the database."""
-        return any(each.fault is not None for each in self.loops)
-
-    @property
-    def is_tidy(self) -> bool:
-        """Whether maintenance has done what it can for now."""
+    def load(self) -> Load:
+        """What decides whether the database may fall asleep, or should give up its place."""
+        pipeline, junction = self.pipeline, self._process.junction
+        has_jobs = pipeline.leases.held > 0 or not pipeline.settler.empty
+        has_fault = any(each.fault is not None for each in self.loops)
         done_s = min(_DONE_S, _DONE_SHARE * self._process.retention().sweep_s)
-        return self.has_fault or all(each.waits_s >= done_s for each in self.loops if each.name in waking.CHORES)
+        # An outcome that cannot be written now would be lost with the outbox, and its job be sent twice. But a
+        # forgotten transaction may hold its lock for hours, which must not keep the other databases waiting.
+        respite_s = pipeline.store.lease_s if pipeline.settler.is_held_up else 0.0
+        return Load(
+            has_jobs=has_jobs,
+            settled_s=self._tally.settled_s,
+            advanced_s=pipeline.advanced_s,
+            is_held_back=lambda: bool(junction.held(self._name, retry=True)),
+            has_waiting=lambda: junction.has_waiting(self._name),
+            is_tidy=has_fault or all(each.waits_s >= done_s for each in self.loops if each.name in waking.CHORES),
+            respite_s=math.inf if has_fault and has_jobs else respite_s,
+        )
 
     def counts(self) -> Counter[str]:
         """Returns its counters that are not in `tally`."""
@@ -183,8 +200,7 @@ class Outbox:
         self.loops.stop(but=_UNTIL_THE_END)
         if self._listening is not None:
             self._listening.cancel()
-        for dispatcher in self.pipeline.dispatchers:
-            dispatcher.stop()
+        self.pipeline.stop()
 
     async def drain(self, deadline_s: float) -> int:
         """Waits for the open requests until `deadline_s` (monotonic), then cuts off the rest; returns how many."""
@@ -196,20 +212,15 @@ class Outbox:
         if self._claiming is not None:
             await asyncio.wait([self._claiming], timeout=left_s())
             self._claiming.cancel()
-        return sum([await each.drain(left_s()) for each in self.pipeline.dispatchers])
+        return sum([await each.drain(self._name, left_s()) for each in self.pipeline.dispatchers])
 
     def cut_off(self) -> None:
         """Cuts off all open requests at once and releases their jobs."""
         for dispatcher in self.pipeline.dispatchers:
-            dispatcher.cut_off()
-
-    def close(self) -> None:
-        """Leaves nothing in what the databases of the process share."""
-        for dispatcher in self.pipeline.dispatchers:
-            dispatcher.close()
+            dispatcher.cut_off(self._name)
 
     def _on_gap(self) -> None:
-        self.in_doubt.set()
+        self._report_gap()
         self.pipeline.on_gap()
 
     async def _claim(self) -> None:

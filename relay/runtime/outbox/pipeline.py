@@ -14,11 +14,11 @@ from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discarded
 from relay.model.endpoint import is_endpoint
+from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.dispatch import Dispatcher
-from relay.pipeline.inlet import Inlet
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.settle import Settler
 from relay.runtime.loops import Loops
@@ -45,10 +45,12 @@ class Pipeline:
         name: str,
         destinations: ServedDestinations,
         tally: Tally,
+        reported: Reported,
         hears: Callable[[], bool],
         held_rows: Callable[[], float],
     ) -> None:
         replica, policy, sender = process.settings.replica, process.endpoint_policy, process.senders.endpoints
+        self._name = name
         self._tally = tally
         self._traces = process.traces
         self._loops = loops
@@ -72,6 +74,7 @@ class Pipeline:
             destinations=destinations,
             database=database,
             clock=clock,
+            reported=reported,
             loops=loops,
             store=self.store,
             flag=IdleFlag(notify=replica.notify, hears=hears),
@@ -86,9 +89,28 @@ class Pipeline:
         self.endpoints = Endpoints(trunk, policy, sender, budgets) if policy and sender and budgets else None
 
     @property
-    def dispatchers(self) -> Sequence[Dispatcher | Inlet]:
+    def dispatchers(self) -> Sequence[Dispatcher]:
         """The dispatcher of each branch."""
         return [branch.dispatcher for branch in (self.configured, self.endpoints) if branch is not None]
+
+    @property
+    def advanced_s(self) -> float:
+        """When it last got a job that no destination holds back, on the monotonic clock."""
+        return max(each.advanced_s for each in (self.configured.inlet, self.endpoints) if each is not None)
+
+    def stop(self) -> None:
+        """Starts no more jobs, and releases the waiting ones."""
+        self.configured.inlet.stop()
+        if self.endpoints is not None:
+            self.endpoints.dispatcher.stop(self._name)
+            self.endpoints.dispatcher.withdraw()
+
+    def close(self) -> None:
+        """Leaves nothing in what the databases of the process share."""
+        self.stop()
+        self.configured.dispatcher.detach(self._name)
+        if self.endpoints is not None:
+            self.endpoints.dispatcher.close()
 
     # What makes a branch look for jobs
 
@@ -130,7 +152,7 @@ class Pipeline:
         if self.endpoints is not None:
             self.endpoints.accept([job for job in jobs if is_endpoint(job.destination)])
             jobs = [job for job in jobs if not is_endpoint(job.destination)]
-        self.configured.dispatcher.accept(jobs)
+        self.configured.inlet.accept(jobs)
 
     def _on_outcome(self, settlement: Settlement) -> None:
         self._tally.ended(settlement)

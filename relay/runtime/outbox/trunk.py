@@ -8,6 +8,7 @@ from relay.database.store.clock import Clock
 from relay.database.store.jobs import Store
 from relay.http.sender import Sender
 from relay.model.delivery import Job, Settlement
+from relay.model.fleet import Reported
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.deliver import Deliverer
@@ -27,6 +28,7 @@ class Trunk:
     destinations: ServedDestinations
     database: Database
     clock: Clock
+    reported: Reported
     loops: Loops
     store: Store
     flag: IdleFlag

@@ -37,6 +37,8 @@ EARLIER: Parameters = {
 RULES: Parameters = {"destination": "plain", "max_age_s": 60.0, "width": 64}
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 VISIT: Parameters = {"name": "r", "version": "1", "every_s": 300.0, "endpoints": True, "tidy_s": 3_600.0}
+NONE_HELD: Parameters = {**VISIT, "held": [], "held_retries": []}
+ALL_HELD: Parameters = {**VISIT, "held": list(DESTINATIONS), "held_retries": list(DESTINATIONS)}
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
 
@@ -228,8 +230,9 @@ CASES = {
     "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
     "beat": given("beat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}),
     "visit": given("visit", {**VISIT, "destinations": list(DESTINATIONS)}),
-    "visit_work": given("visit_work", {**VISIT, "destinations": list(DESTINATIONS)}),
-    "visit_work, nothing due": given("visit_work", {**VISIT, "destinations": ["elsewhere"]}),
+    "visit_work": given("visit_work", {**NONE_HELD, "destinations": list(DESTINATIONS)}),
+    "visit_work, all held": given("visit_work", {**ALL_HELD, "destinations": list(DESTINATIONS)}),
+    "visit_work, nothing due": given("visit_work", {**NONE_HELD, "destinations": ["elsewhere"]}),
     "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
     "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, it may look up the subscribers for each of the 64 jobs.

@@ -14,7 +14,7 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.pipeline.dispatch import Dispatcher
+from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
@@ -51,18 +51,21 @@ class Harness:
     def dispatcher(self, group: asyncio.TaskGroup) -> Dispatcher:
         """Returns a dispatcher that has its tasks in `group`."""
         self.served = ServedDestinations([self.destination])
-        return Dispatcher(
+        dispatcher = Dispatcher(
             self.served,
             group=group,
-            deliver=self.deliver,
-            settle=self.settled.append,
-            remaining_s=lambda _job: self.remaining_s,
             wake=self.woken.append,
-            look_ahead=lambda each, _destination: self.looked_at.append(each),
             slots=SharedSlots(FairSlots(self.connection_budget)),
             payloads=PayloadBudget(1 << 30),
             rng=random.Random(1),
         )
+        dispatcher.stages[""] = Stages(
+            deliver=self.deliver,
+            settle=self.settled.append,
+            remaining_s=lambda _job: self.remaining_s,
+            look_ahead=lambda each, _destination: self.looked_at.append(each),
+        )
+        return dispatcher
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Lets the tasks run until the condition is true."""
@@ -93,7 +96,7 @@ async def test_a_job_cut_off_before_it_is_sent_is_released() -> None:
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1)])
-        dispatcher.cut_off()
+        dispatcher.cut_off("")
         await harness.until(lambda: bool(harness.settled))
         assert dispatcher.capacity("shop") == (3, 2)
     assert released(harness) == [1]
@@ -212,7 +215,7 @@ async def test_a_retry_cut_off_frees_a_slot_for_retries() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1, attempts=2), job(2, attempts=2)])
         await harness.until(lambda: len(harness.running) == 2)
-        dispatcher.cut_off()
+        dispatcher.cut_off("")
         await harness.until(lambda: len(harness.settled) == 2)
         assert dispatcher.capacity("shop") == (3, 2)
 
@@ -238,7 +241,7 @@ async def test_a_retry_after_releases_the_waiting_jobs() -> None:
         # Requests that were sent before the answer finish normally.
         await harness.end(job(2))
         await harness.end(job(3))
-        dispatcher.stop()
+        dispatcher.stop("")
 
 
 async def test_claims_resume_when_a_retry_after_has_passed() -> None:
@@ -320,7 +323,7 @@ async def test_a_stop_releases_waiting_jobs_and_starts_no_more() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(number) for number in range(1, 6)])
         await harness.until(lambda: len(harness.running) == 3)
-        dispatcher.stop()
+        dispatcher.stop("")
         assert released(harness) == [4, 5]
         # From a claim that was under way.
         dispatcher.accept([job(6)])
@@ -336,8 +339,8 @@ async def test_a_request_that_outlasts_the_drain_is_cut_off() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1), job(2)])
         await harness.end(job(1))
-        dispatcher.stop()
-        assert await dispatcher.drain(0.01) == 1
+        dispatcher.stop("")
+        assert await dispatcher.drain("", 0.01) == 1
     assert released(harness) == [2]
     assert dispatcher.bytes_held("shop") == 0
 
@@ -482,7 +485,7 @@ async def test_the_newest_claim_is_released_after_a_retry_after() -> None:
         await claims.begin()
         claims.end(failed(claims.first, retry_after_s=60.0))
         assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
-        claims.dispatcher.stop()
+        claims.dispatcher.stop("")
     assert released(harness) == [1]
 
 
@@ -491,9 +494,9 @@ async def test_the_newest_claim_is_released_if_a_drain_cuts_it_off() -> None:
     async with asyncio.TaskGroup() as group:
         claims = TwoClaims(harness, harness.dispatcher(group))
         await claims.begin()
-        claims.dispatcher.stop()
+        claims.dispatcher.stop("")
         assert harness.settled == []
-        assert await claims.dispatcher.drain(0.01) == 1
+        assert await claims.dispatcher.drain("", 0.01) == 1
     assert [(s.job.locked_by, s.charged) for s in harness.settled] == [("one 2", False)]
     assert claims.dispatcher.bytes_held("shop") == 0
 
@@ -503,7 +506,7 @@ async def test_a_stop_releases_the_newest_claim_of_a_failed_job() -> None:
     async with asyncio.TaskGroup() as group:
         claims = TwoClaims(harness, harness.dispatcher(group))
         await claims.begin()
-        claims.dispatcher.stop()
+        claims.dispatcher.stop("")
         claims.end(failed(claims.first))
         assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
     assert released(harness) == [1]

@@ -93,7 +93,7 @@ async def test_a_stop_releases_the_jobs_that_are_undecided() -> None:
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1)])
-        dispatcher.stop()
+        dispatcher.stop("")
         dispatcher.on_seen(job(1), None)
     assert [(each.status, each.charged) for each in harness.settled] == [("pending", False)]
     assert dispatcher.bytes_held("shop") == 0

@@ -8,8 +8,9 @@ from dataclasses import replace
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from relay.pipeline.dispatch import Stages
 from relay.pipeline.inlet import Inlet
-from relay.pipeline.junction import Junction, Stages
+from relay.pipeline.junction import Junction
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
@@ -24,17 +25,19 @@ class Harness:
 
     def __init__(self, group, payload_bytes):
         self.running, self.settled, self.woken = {}, [], asyncio.Queue()
-        self.slots = SharedSlots(FairSlots(1_000), shared=True)
-        payloads, served = PayloadBudget(payload_bytes, shared=True), ServedDestinations([SHOP])
+        self.slots = SharedSlots(FairSlots(1_000))
+        payloads, served = PayloadBudget(payload_bytes), ServedDestinations([SHOP])
         self.junction = Junction(served, group=group, slots=self.slots, payloads=payloads, rng=random.Random(1))
-        self.a, self.b, self.c = (Inlet(self.junction, name, self.stages(name)) for name in "abc")
+        self.a, self.b, self.c = map(self.inlet, "abc")
+
+    def inlet(self, name):
+        return Inlet(self.junction, name, self.stages(name), wake=lambda _destination: self.woken.put_nowait(name))
 
     def stages(self, name):
         return Stages(
             deliver=self.deliver,
             settle=lambda settlement: self.settled.append((name, settlement.job.id, settlement.status)),
             remaining_s=lambda _job: LEASE_S,
-            wake=lambda _destination: self.woken.put_nowait(name),
             look_ahead=lambda *_: None,
         )
 
@@ -52,8 +55,10 @@ async def harness(payload_bytes=1 << 30):
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         made = Harness(group, payload_bytes)
         yield made
-        made.junction.dispatcher.stop()
-        await made.junction.dispatcher.drain(0)
+        for name in "abc":
+            made.junction.stop(name)
+        for name in "abc":
+            await made.junction.dispatcher.drain(name, 0)
 
 
 async def until(condition):
@@ -119,8 +124,8 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
         it.b.accept(jobs("b", 1, 2))
         it.a.accept(jobs("a", 2))
         it.a.stop()
-        assert await it.a.drain(0) == 1
-        it.a.close()
+        assert await it.junction.dispatcher.drain("a", 0) == 1
+        it.junction.dispatcher.detach("a")
         await until(lambda: set(it.running) == {("b", 1), ("b", 2)})
         assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
 

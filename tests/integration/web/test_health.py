@@ -51,7 +51,9 @@ LOOPS = (
     "retain",
     "replay",
     "sample",
+    "registry",
     "reload",
+    "databases",
 )
 STALL_S = 1.5
 
@@ -90,7 +92,6 @@ async def embedded(database: str, tmp_path: Path) -> AsyncIterator[Embedded]:
     async with AsyncExitStack() as stack:
         process = Process(settings, [Destination("shop", "http://127.0.0.1:1/")], Senders(Sender()))
         replica = Replica(process)
-        await stack.enter_async_context(replica.outbox.database)
         await stack.enter_async_context(process.senders.opened())
         reload_on_change(replica, Configuration(settings, ()))
         stack.callback(asyncio.get_running_loop().remove_signal_handler, signal.SIGHUP)
@@ -132,8 +133,8 @@ async def test_a_missing_schema_makes_the_replica_unready(running: Embedded, con
 
 @pytest.mark.parametrize("name", long_except(LOOPS, "claim", "beat"))
 async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedded, name: str) -> None:
-    assert tuple(each.name for each in running.replica.loops) == LOOPS
     await running.web.answers("/readyz", 200)
+    assert tuple(each.name for each in running.replica.loops) == LOOPS
     running.stall(name)
     assert await running.web.answers("/readyz", 503, text=f"loop {name} has made no progress for")
     text = await running.web.answers("/livez", 503)

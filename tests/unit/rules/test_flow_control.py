@@ -532,3 +532,20 @@ def test_after_a_shortage_jobs_start_only_in_place_of_others_for_a_second() -> N
     assert (flow.state(0.0), flow.free(0.0), flow.next_change_s(0.25)) == ("closed", 0, 0.75)
     flow.finish("success", 0.5, 0.0)
     assert (flow.free(0.5), flow.free(1.0)) == (1, 41)
+
+
+@pytest.mark.parametrize(("resumed_s", "state"), [(9, "held"), (11, "half_open")])
+def test_a_resume_ends_only_a_wait_that_began_before_it_however_late_it_is_known(resumed_s, state):
+    flow = FlowControl(4)
+    flow.hold(10, 3_600)
+    flow.resume(resumed_s, 1_000)
+
+    assert flow.state(1_000) == state
+
+
+def test_a_wait_of_another_replica_that_began_before_a_resume_is_ignored():
+    flow = FlowControl(4)
+    flow.resume(11, 20)
+    flow.hold(30, 3_600, since_s=10)
+
+    assert flow.state(30) == "closed"

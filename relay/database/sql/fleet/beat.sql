@@ -2,9 +2,9 @@
 -- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
 --
 -- `knows` is whether that replica has read this one's row; see relay/rules/shares.py. `held` has the end of each wait
--- that a receiver requested from another replica by Retry-After, in seconds since the epoch. `resumed` has the
--- destinations for which an operator ended all waits within the last 15 s (resume_now.sql), and when. Their waits are
--- missing in `held`, since another replica may not have read that yet.
+-- that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in seconds since the
+-- epoch. `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
+-- 15 s after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they began.
 --
 -- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
 -- see relay/database/store/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
@@ -51,6 +51,9 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
            AND NOT EXISTS (SELECT
                              FROM outbox.destination d
                             WHERE d.name = s.key AND d.resumed_at > now() - interval '15 s')) AS held,
+       (SELECT jsonb_object_agg(s.key, s.value -> 'since')
+          FROM jsonb_each(r.state) s
+         WHERE s.value -> 'since' IS NOT NULL AND r.name <> b.name) AS held_since,
        CASE WHEN r.name = b.name
             THEN ARRAY(SELECT unnest(o.destinations)
                          FROM outbox.replica o
@@ -60,9 +63,9 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
                         ORDER BY 1)
        END AS to_compare,
        (SELECT count(pg_notify('outbox', e.name)) FROM ended e) AS woken,
-       (SELECT jsonb_object_agg(d.name, extract(epoch FROM d.resumed_at))
+       (SELECT jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at))
           FROM outbox.destination d
-         WHERE d.resumed_at > now() - interval '15 s') AS resumed,
+         WHERE d.resumed_at <= now()) AS resumed,
        (SELECT f.value FROM flag f) AS idle,
        EXISTS (SELECT FROM outbox.routing_failure)
        OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL) AS routing_failed,

@@ -3,6 +3,10 @@
 -- `due_in_s` is the time until the earliest of: a pending job of the `destinations`, or of an endpoint that can be sent
 -- to; the end of a lease or of a pause; an expiry. It is 0 for other work, such as a replay, and null without any.
 --
+-- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
+-- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
+-- seconds until its first job is due. `resumed` is that of beat.sql.
+--
 -- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
 -- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new database
 -- without a job or a pause never wakes. `attended` says that another replica with the same `destinations` is connected,
@@ -40,24 +44,27 @@ pending AS MATERIALIZED (
                                            ELSE greatest(f.run_at, e.probe_at) END
                                  FROM outbox.endpoint e
                                 WHERE e.name = f.destination), f.run_at)
-           END AS at
+           END AS at,
+           f.destination, f.retries,
+           f.destination = ANY (CASE WHEN f.retries THEN %(held_retries)s::text[] ELSE %(held)s::text[] END) AS held
       FROM front f
 ),
 registry AS MATERIALIZED (
     SELECT min(d.paused_until) AS resumes_at, max(d.generation) AS generation,
            bool_or(d.topics <> '{}' OR d.retired_at IS NOT NULL) AS subscribed,
-           bool_or(d.paused_at IS NOT NULL) AS paused
+           bool_or(d.paused_at IS NOT NULL) AS paused,
+           jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at)) FILTER (WHERE d.resumed_at <= now()) AS resumed
       FROM outbox.destination d
 ),
 due AS MATERIALIZED (
-    SELECT CASE WHEN EXISTS (SELECT FROM pending p WHERE p.at <= now())
+    SELECT CASE WHEN EXISTS (SELECT FROM pending p WHERE p.at <= now() AND NOT p.held)
                   OR EXISTS (SELECT FROM outbox.routing_failure)
                   OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL)
                   OR EXISTS (SELECT FROM outbox.replay r WHERE r.ended_at IS NULL)
                   OR %(endpoints)s::boolean AND (EXISTS (SELECT FROM outbox.endpoint_chore)
                                                  OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed))
                 THEN now()
-                ELSE least((SELECT min(p.at) FROM pending p),
+                ELSE least((SELECT min(p.at) FROM pending p WHERE NOT p.held),
                            (SELECT r.resumes_at FROM registry r),
                            (SELECT min(j.locked_until)
                               FROM outbox.job j
@@ -72,6 +79,12 @@ due AS MATERIALIZED (
            END AS at
 )
 SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinite(d.at)) AS due_in_s,
+       CASE WHEN (SELECT d.at <= now() FROM due d) IS NOT TRUE
+            THEN coalesce((SELECT jsonb_agg(jsonb_build_array(p.destination, p.retries, extract(epoch FROM p.at - now())))
+                             FROM pending p
+                            WHERE p.held AND isfinite(p.at)), '[]')
+       END AS held,
+       r.resumed,
        (n.job_at > s.taken_at AND n.job_at <= now()
         OR (SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1) BETWEEN s.taken_at AND now()
            AND (isfinite(s.taken_at) OR r.paused)

@@ -1,4 +1,4 @@
-"""Asks a database whether it has work, and remembers the answer."""
+"""Asks a database which one it is, and whether it has work."""
 
 import contextlib
 import math
@@ -13,14 +13,27 @@ from relay.database.connection.pool import Database
 from relay.database.connection.session import Session, open_session
 from relay.database.row import Row
 from relay.database.schema.migrate import compare
-from relay.database.schema.migration import known_migrations
+from relay.database.schema.migration import Comparison, known_migrations
 from relay.database.statements import Parameters
+from relay.errors import SchemaError
 from relay.model.sleep import Visited
+from relay.operator.databases import identity
 from relay.rules import visits
+from relay.rules.serving import SOON_S, Work
 from relay.rules.shares import ALIVE_S
-from relay.runtime.member import refuse_unusable
 from relay.runtime.process import Process
 from relay.telemetry.tally import Gauge
+
+
+class Answer(NamedTuple):
+    """What a database has said. One that never sleeps is not asked for its work, so it has no `details`."""
+
+    work: Work
+    identity: str | None = None
+    details: Visited | None = None
+
+
+_ALWAYS = Work(due_in_s=0.0, visit_in_s=math.inf)
 
 
 class _Known(NamedTuple):
@@ -31,41 +44,56 @@ class _Known(NamedTuple):
     until_s: float
 
 
+def refuse_unusable(schema: Comparison, name: str) -> None:
+    """Raises SchemaError unless a replica can use the schema of the database with this name."""
+    if not schema.usable:
+        migrate = f"`relay migrate --database {name}`" if name else "`relay migrate`"
+        raise SchemaError(schema.sentence.replace("`relay migrate`", migrate))
+
+
 class Visitor:
-    """Runs visit.sql and visit_work.sql. All its times are on the monotonic clock."""
+    """Runs visit.sql and visit_work.sql, and tells the junction which destinations the database waits for.
+
+    All its times are on the monotonic clock.
+    """
 
     def __init__(self, process: Process, section: DatabaseSection) -> None:
         self._process = process
         self._section = section
         #: When the database last answered.
         self.seen_s = -math.inf
-        #: When the next visit is due: the regular one, or one for a time that the last visit has found.
-        self.next_s = -math.inf
         #: The database's latest sample.
         self.gauges: Sequence[Gauge] = ()
         self._known: _Known | None = None
 
-    async def visit(self) -> Visited:
-        """Asks on a connection of its own. Raises SchemaError if the database lacks a migration."""
-        began_s, known = time.monotonic(), self._known
-        parameters = self._parameters()
+    async def visit(self) -> Answer:
+        """Asks on a connection of its own, whose error says more than a pool's. Raises SchemaError."""
+        if not self._section.sleeps:
+            await self._compare()
+            return Answer(_ALWAYS)
         async with self._session() as session:
+            began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
             if known is None or began_s >= known.until_s:
                 [[visit], [work]] = await session.transact(("visit", parameters), ("visit_work", parameters))
             else:
                 [[visit]] = await session.transact(("visit", parameters))
                 if visit.calm == known.calm:
-                    return self._plan(known.found, began_s)
+                    return self._answer(known.found, began_s)
                 [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
-            refuse_unusable(await compare(self._section.current_dsn()), self._section.name)
+            await self._compare()
         return self._remember(visit, work, began_s)
 
-    async def look(self, database: Database) -> Visited:
-        """Asks through the pool of a database that is awake."""
-        began_s, parameters = time.monotonic(), self._parameters()
+    async def look(self, database: Database, *, waking: bool = False) -> Answer:
+        """Asks through the pool. `waking` is that of `Junction.held`."""
+        if not self._section.sleeps:
+            return Answer(_ALWAYS, await identity(database))
+        began_s, parameters = time.monotonic(), self._parameters(waking=waking)
         [[visit], [work]] = await database.transact(("visit", parameters), ("visit_work", parameters))
         return self._remember(visit, work, began_s)
+
+    async def _compare(self) -> None:
+        refuse_unusable(await compare(self._section.current_dsn()), self._section.name)
 
     @contextlib.asynccontextmanager
     async def _session(self) -> AsyncIterator[Session]:
@@ -79,34 +107,45 @@ class Visitor:
             ) as session:
                 yield session
         except SCHEMA_MISSING:
-            refuse_unusable(await compare(section.current_dsn()), section.name)
+            await self._compare()
             raise
 
-    def _remember(self, visit: Row, work: Row, began_s: float) -> Visited:
+    def _remember(self, visit: Row, work: Row, began_s: float) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
-        found = work.into(Visited)
+        found, junction = work.into(Visited), self._process.junction
         lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
         self._known = _Known(visit.calm, found, began_s + self._tidy_s()) if lasts else None
-        return self._plan(found, began_s)
+        junction.resume(found.resumed or {}, began_s)
+        if found.held is not None:
+            due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
+            # Sorted, so that first attempts replace the retries of the same destination.
+            junction.line_up(self._section.name, dict(sorted(due, reverse=True)))
+        return self._answer(found, began_s)
 
-    def _plan(self, found: Visited, began_s: float) -> Visited:
+    def _answer(self, found: Visited, began_s: float) -> Answer:
         self.seen_s = time.monotonic()
         # Counted from the start of the statement, which cannot see a job that was committed later.
-        epoch_s, lag = time.time() - (self.seen_s - began_s), self._process.visit_lag
-        in_s = visits.next_visit_in_s(self._section.name, epoch_s, every_s=self._section.visit_s, lag=lag)
+        took_s, section = self.seen_s - began_s, self._section
+        in_s = visits.next_visit_in_s(
+            section.name, time.time() - took_s, every_s=section.visit_s, lag=self._process.visit_lag
+        )
         if found.untidy and found.attended:
             # By then the other replica has left its last sample, unless it has more work or has died.
-            in_s = min(in_s, (self._section.sleep_after_s or 0.0) + ALIVE_S)
-        self.next_s = min(began_s + in_s, math.inf if found.due_in_s is None else self.seen_s + found.due_in_s)
-        return found
+            in_s = min(in_s, (section.sleep_after_s or 0.0) + ALIVE_S)
+        due_in_s = math.inf if found.due_in_s is None else found.due_in_s
+        later_s = [held_s for _, _, held_s in found.held or () if held_s > SOON_S]
+        work = Work(due_in_s, min(in_s - took_s, due_in_s, *later_s), bool(found.held), found.untidy, found.attended)
+        return Answer(work, found.identity, found)
 
-    def _parameters(self) -> Parameters:
-        process = self._process
+    def _parameters(self, *, waking: bool) -> Parameters:
+        process, name = self._process, self._section.name
         return {
             "name": process.locked_by,
             "version": __version__,
             "every_s": self._section.visit_s,
             "destinations": sorted(process.destinations),
+            "held": process.junction.held(name, retry=False, waking=waking),
+            "held_retries": process.junction.held(name, retry=True, waking=waking),
             "endpoints": process.endpoint_policy is not None,
             "tidy_s": self._tidy_s(),
         }

@@ -1,0 +1,81 @@
+"""Which name stands for a database that has several. Replicas and commands share this rule.
+
+The first name in the list does. But a name that is working on the database keeps it until it lets go, so that no work
+is done twice.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Iterable
+
+
+def oid_of(identity: str) -> str:
+    """Returns the part of an identity (identity.sql) that stays through a restart or a failover."""
+    return identity.rpartition(" ")[2]
+
+
+def _server_of(identity: str) -> str:
+    return identity.rpartition(" ")[0]
+
+
+class Identities:
+    """What each name has turned out to be. `names` are those in the list, in its order."""
+
+    def __init__(self, names: Iterable[str]) -> None:
+        #: The identity of each name that has answered.
+        self.of: dict[str, str] = {}
+        self._names: dict[str, set[str]] = {}
+        self._in_use: set[str] = set()
+        self._in_use_at = Counter[str]()
+        self.order(names)
+
+    def order(self, names: Iterable[str]) -> None:
+        """Takes another list."""
+        self._positions = {name: position for position, name in enumerate(names)}
+
+    def precedes(self, name: str, other: str) -> bool:
+        """Whether a name comes before another. One that has left the list comes last."""
+        return self._positions.get(name, math.inf) < self._positions.get(other, math.inf)
+
+    def note(self, name: str, identity: str | None) -> None:
+        """Records what a name leads to; None forgets it."""
+        was_in_use = name in self._in_use
+        self.release(name)
+        if (before := self.of.pop(name, None)) is not None:
+            self._names[before].remove(name)
+            if not self._names[before]:
+                del self._names[before]
+        if identity is not None:
+            self.of[name] = identity
+            self._names.setdefault(identity, set()).add(name)
+            if was_in_use:
+                self.use(name)
+
+    def aliases(self, name: str) -> set[str]:
+        """Returns the other names of the same database."""
+        return self._names[self.of[name]] - {name} if name in self.of else set()
+
+    def first(self, identity: str) -> str | None:
+        """Returns the first name in the list that leads to this database."""
+        listed = [each for each in self._names.get(identity, ()) if each in self._positions]
+        return min(listed, key=self._positions.__getitem__, default=None)
+
+    def twin_of(self, name: str) -> str | None:
+        """Returns the name to which this one has to leave its database; None if it may work on it."""
+        if name not in self._in_use and (working := self.aliases(name) & self._in_use):
+            return min(working)
+        first = self.first(self.of[name])
+        return None if first == name else first
+
+    def use(self, name: str) -> int:
+        """Records that a name works on its database. Returns how many at that server then do."""
+        server = _server_of(self.of[name])
+        self._in_use_at[server] += name not in self._in_use
+        self._in_use.add(name)
+        return self._in_use_at[server]
+
+    def release(self, name: str) -> None:
+        """Records that it has let go."""
+        if name in self._in_use:
+            self._in_use.remove(name)
+            self._in_use_at -= Counter([_server_of(self.of[name])])

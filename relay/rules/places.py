@@ -1,0 +1,143 @@
+"""Limits how many databases of one server a replica visits, and how many it keeps awake."""
+
+import enum
+import random
+from collections.abc import Callable
+
+# A database with work gives up its place only if the line has stood still for so long, and it has had this much time.
+STALLED_S = 1.0
+TURN_S = 5.0
+# A holder that has not left after so long may be locked or silent, so the line no longer counts on its place.
+_LEAVING_S = 5.0
+# The third line gets one place after the other two have passed it for so long.
+PASSED_S = 1.0
+
+
+class Need(enum.IntEnum):
+    """Why a database needs a look; the most urgent reason is the lowest."""
+
+    #: A wake request has come.
+    ASKED = 0
+    #: A job is due.
+    DUE = 1
+    #: Maintenance is due, or a destination that has held its jobs back has room for one.
+    SPARE = 2
+    NONE = 3
+
+
+class Places:
+    """A semaphore with a line for each need. `now_s` is any monotonic clock in seconds.
+
+    The first two lines alternate, so neither can starve the other. With `rng`, the second and third are served in
+    rounds: all that wait when a round begins, in a random order. `on_place` gets each database that is given a place.
+    """
+
+    def __init__(self, size: int, on_place: Callable[[str], None], rng: random.Random | None = None) -> None:
+        self._size = size
+        self._on_place = on_place
+        self._rng = rng
+        self._lines: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
+        self._left_in_round = dict.fromkeys(self._lines, 0)
+        self._needs: dict[str, Need] = {}
+        self._asked_next = True
+        self._passed_s: float | None = None
+        # Since when each holder has its place, the earliest first. One that has agreed to leave is in `_leaving`.
+        self._since_s: dict[str, float] = {}
+        self._leaving: dict[str, float] = {}
+        self._moved_s = 0.0
+
+    def request(self, name: str, need: Need, now_s: float) -> bool:
+        """Returns whether the database has a place. Otherwise it waits in the line of its most urgent need so far."""
+        if name in self._since_s:
+            return True
+        if len(self._since_s) + len(self._leaving) < self._size:
+            self._since_s[name] = now_s
+            return True
+        if not self._needs:
+            self._moved_s = now_s
+        if need < self._needs.get(name, Need.NONE):
+            self._leave_line(name)
+            self._needs[name] = need
+            self._lines[need].append(name)
+        return False
+
+    def release(self, name: str, now_s: float) -> None:
+        """Takes a database out of the line, or passes its place on."""
+        self._leave_line(name)
+        self._since_s.pop(name, None)
+        self._leaving.pop(name, None)
+        if self._needs and len(self._since_s) + len(self._leaving) < self._size:
+            following = self._next(self._next_line(now_s))
+            self._since_s[following] = self._moved_s = now_s
+            self._on_place(following)
+
+    def wanted(self, now_s: float) -> bool:
+        """Whether more wait than are about to leave."""
+        return len(self._needs) > self._soon_free(now_s)
+
+    def pressed(self, now_s: float) -> bool:
+        """The same, without those in the third line."""
+        return len(self._needs) - len(self._lines[Need.SPARE]) > self._soon_free(now_s)
+
+    def is_over(self, name: str, now_s: float, *, respite_s: float = 0.0) -> bool:
+        """Whether this holder must leave although it has work. For it, the line may stand still `respite_s` longer.
+
+        The holders are asked one after another, the earliest first, since a troubled one may be unable to leave.
+        """
+        if not self.wanted(now_s) or now_s - self._since_s[name] < TURN_S:
+            return False
+        earlier = list(self._since_s).index(name)
+        return now_s - self._moved_s >= (1 + earlier) * STALLED_S + respite_s
+
+    def leave_soon(self, name: str, now_s: float) -> None:
+        """Records that a holder is leaving, so that no second one leaves for the same waiter."""
+        if self._since_s.pop(name, None) is not None:
+            self._leaving[name] = self._moved_s = now_s
+
+    def _soon_free(self, now_s: float) -> int:
+        return sum(now_s - since_s < _LEAVING_S for since_s in self._leaving.values())
+
+    def _leave_line(self, name: str) -> None:
+        if (need := self._needs.pop(name, None)) is not None:
+            self._lines[need].remove(name)
+
+    def _next_line(self, now_s: float) -> Need:
+        asked, due, spare = self._lines.values()
+        if not spare:
+            self._passed_s = None
+        elif self._passed_s is None and (asked or due):
+            self._passed_s = now_s
+        elif self._passed_s is None or not (asked or due) or now_s - self._passed_s >= PASSED_S:
+            self._passed_s = None
+            return Need.SPARE
+        takes_asked = bool(asked) and (self._asked_next or not due)
+        self._asked_next = not takes_asked
+        return Need.ASKED if takes_asked else Need.DUE
+
+    def _next(self, need: Need) -> str:
+        line = self._lines[need]
+        if need is not Need.ASKED and self._rng is not None:
+            if not self._left_in_round[need]:
+                self._rng.shuffle(line)
+                self._left_in_round[need] = len(line)
+            self._left_in_round[need] -= 1
+        name = line.pop(0)
+        del self._needs[name]
+        return name
+
+
+class Server:
+    """The places at one server. Databases whose last visit failed have their own, since each may time out."""
+
+    def __init__(
+        self, *, visits: int, retries: int, awake: int, on_place: Callable[[str], None], rng: random.Random
+    ) -> None:
+        self.visits = Places(visits, on_place)
+        self.retries = Places(retries, on_place)
+        # Replicas find work in the same order. If they kept it, each database would wake in all of them at once.
+        self.awake = Places(awake, on_place, rng)
+
+    def release(self, name: str, now_s: float) -> None:
+        """Takes a database out of every line, and passes its place on."""
+        for places in (self.visits, self.retries, self.awake):
+            places.release(name, now_s)

@@ -1,0 +1,30 @@
+"""Whether a server has connections for a further database, beside those that the application needs."""
+
+from typing import NamedTuple
+
+_RESERVED_SHARE = 10
+
+
+class Room(NamedTuple):
+    """The connections of a server; see room.sql."""
+
+    most: int
+    allowed: int
+    used: int
+    own: int
+
+
+def lack_of(room: Room, *, databases: int, each: int, reserve: int | None, sleeps: bool) -> str | None:
+    """Returns why a replica may not have so many `databases` open, with `each` connections for one; None if it may.
+
+    The replica's connections count as at least that many, since a database that was just opened still lacks some.
+    """
+    reserve = room.most // _RESERVED_SHARE if reserve is None else reserve
+    free = room.allowed - (room.used - room.own) - max(room.own, databases * each)
+    if free >= reserve:
+        return None
+    remedy = "lower database.max_awake" if sleeps else "set database.sleep_after_s"
+    return (
+        f"its server would have {max(0, free)} free connections, and database.connection_reserve keeps {reserve} for "
+        f"applications: {remedy}, raise max_connections from {room.most}, or run fewer replicas"
+    )

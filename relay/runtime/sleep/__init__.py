@@ -1,1 +1,0 @@
-"""Lets go of databases that have no work, and comes back for them."""
