@@ -1,17 +1,6 @@
 """When a replica is connected to a database: one state machine, for the database's whole time in the list.
 
-| state    | the replica                               | next                                                         |
-|----------|-------------------------------------------|--------------------------------------------------------------|
-| asleep   | has no connection                         | a wake request or a call: queued; time for a visit: due      |
-| refused  | has no connection, after a failure        | after a pause: due                                           |
-| due      | waits for a place for a visit             | visiting                                                     |
-| visiting | asks for work on a connection of its own  | work: queued; none: asleep; a failure: refused               |
-| queued   | waits for a place among those awake       | opening                                                      |
-| opening  | opens the pool, and asks for work again   | work: awake; none, a failure, or too slow an answer: closing |
-| awake    | claims and delivers                       | no work, the end of its turn, a refusal or a stop: draining  |
-| draining | finishes its requests, and asks once more | closing                                                      |
-| closing  | closes the pool, and frees the place      | work: queued; none: asleep; a failure: refused               |
-| ended    | has let go after a stop                   | -                                                            |
+docs/design/databases.md has the table of its states and transitions.
 
 A database that never sleeps has an infinite `sleep_after_s`, and always has work. Its places only limit how many
 databases connect at a time.

@@ -5,14 +5,17 @@ A database is only a list of the jobs that are due. A question sees those that w
 
 import math
 import random
+import re
 from dataclasses import dataclass
+from pathlib import Path
+from typing import get_args
 
 import pytest
 
 from relay.rules.blame import Blame
 from relay.rules.flow_control import FlowControl
 from relay.rules.places import Server
-from relay.rules.serving import CHECK_S, Load, Serving, Work
+from relay.rules.serving import CHECK_S, Load, Serving, State, Work
 from relay.rules.waitlist import Waitlist
 
 STEP_S = CHECK_S
@@ -264,3 +267,10 @@ def test_a_stop_ends_every_state_and_knows_of_every_unfinished_job(seed):
     unfinished = [each for each in world.databases.values() if each.jobs]
     assert unfinished
     assert all(each.machine.knows_of_work for each in unfinished)
+
+
+def test_the_design_page_has_a_row_for_each_state():
+    page = (Path(__file__).parents[3] / "docs/design/databases.md").read_text()
+    table = page.partition("## The states of a database")[2].partition("\n## ")[0]
+
+    assert tuple(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE)) == get_args(State)
