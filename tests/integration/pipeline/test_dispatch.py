@@ -508,7 +508,7 @@ async def test_a_stop_releases_the_newest_claim_of_a_failed_job() -> None:
         await claims.begin()
         claims.dispatcher.stop("")
         claims.end(failed(claims.first))
-        assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
+        assert sorted(await claims.settled(2)) == [("one 1", "pending"), ("one 2", "pending")]
     assert released(harness) == [1]
 
 
