@@ -1,7 +1,6 @@
 """Limits how many databases of one server a replica visits, and how many it keeps awake."""
 
 import enum
-import random
 from collections.abc import Callable
 
 # A database with work gives up its place only if the line has stood still for so long, and it has had this much time.
@@ -11,6 +10,8 @@ TURN_S = 5.0
 _LEAVING_S = 5.0
 # The third line gets one place after the other two have passed it for so long.
 PASSED_S = 1.0
+
+Shuffle = Callable[[list[str]], None]
 
 
 class Need(enum.IntEnum):
@@ -28,14 +29,14 @@ class Need(enum.IntEnum):
 class Places:
     """A semaphore with a line for each need. `now_s` is any monotonic clock in seconds.
 
-    The first two lines alternate, so neither can starve the other. With `rng`, the second and third are served in
+    The first two lines alternate, so neither can starve the other. With `shuffle`, the second and third are served in
     rounds: all that wait when a round begins, in a random order. `on_place` gets each database that is given a place.
     """
 
-    def __init__(self, size: int, on_place: Callable[[str], None], rng: random.Random | None = None) -> None:
+    def __init__(self, size: int, on_place: Callable[[str], None], shuffle: Shuffle | None = None) -> None:
         self._size = size
         self._on_place = on_place
-        self._rng = rng
+        self._shuffle = shuffle
         self._lines: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
         self._left_in_round = dict.fromkeys(self._lines, 0)
         self._needs: dict[str, Need] = {}
@@ -116,9 +117,9 @@ class Places:
 
     def _next(self, need: Need) -> str:
         line = self._lines[need]
-        if need is not Need.ASKED and self._rng is not None:
+        if need is not Need.ASKED and self._shuffle is not None:
             if not self._left_in_round[need]:
-                self._rng.shuffle(line)
+                self._shuffle(line)
                 self._left_in_round[need] = len(line)
             self._left_in_round[need] -= 1
         name = line.pop(0)
@@ -130,12 +131,12 @@ class Server:
     """The places at one server. Databases whose last visit failed have their own, since each may time out."""
 
     def __init__(
-        self, *, visits: int, retries: int, awake: int, on_place: Callable[[str], None], rng: random.Random
+        self, *, visits: int, retries: int, awake: int, on_place: Callable[[str], None], shuffle: Shuffle
     ) -> None:
         self.visits = Places(visits, on_place)
         self.retries = Places(retries, on_place)
         # Replicas find work in the same order. If they kept it, each database would wake in all of them at once.
-        self.awake = Places(awake, on_place, rng)
+        self.awake = Places(awake, on_place, shuffle)
 
     def release(self, name: str, now_s: float) -> None:
         """Takes a database out of every line, and passes its place on."""

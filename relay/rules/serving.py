@@ -10,7 +10,6 @@ either that question sees the job, or the need causes another one.
 """
 
 import math
-import random
 from collections.abc import Callable
 from typing import Literal, NamedTuple
 
@@ -71,9 +70,7 @@ class Serving:
     For `grace_s` seconds, a database that does not answer may be starting, as a serverless one does.
     """
 
-    def __init__(
-        self, name: str, server: Server, *, sleep_after_s: float, visit_s: float, grace_s: float, rng: random.Random
-    ) -> None:
+    def __init__(self, name: str, server: Server, *, sleep_after_s: float, visit_s: float, grace_s: float) -> None:
         self.state: State = "asleep"
         #: Why the database is not served. It stays through further tries, until one succeeds.
         self.refusal: Refusal | None = None
@@ -83,7 +80,7 @@ class Serving:
         self.next_s = -math.inf
         #: Until when the replica has not been late with a look. It lies ahead while the database sleeps.
         self.looked_s = -math.inf
-        self._name, self._server, self._rng = name, server, rng
+        self._name, self._server = name, server
         self._visit_s, self._grace_s = visit_s, grace_s
         # The need that no question has begun to serve, and that of the question under way.
         self._need = self._asking = Need.NONE
@@ -119,8 +116,11 @@ class Serving:
         if self.state == "awake":
             self.state = "draining"
 
-    def fail(self, now_s: float, refusal: Refusal | None, *, may_be_starting: bool = False) -> None:
-        """Ends a try to use the database. Without a `refusal`, it is only tried again."""
+    def fail(self, now_s: float, refusal: Refusal | None, rng: float, *, may_be_starting: bool = False) -> None:
+        """Ends a try to use the database. Without a `refusal`, it is only tried again.
+
+        `rng` (0 <= rng < 1) feeds the jitter of the pause.
+        """
         if self._failing_since_s is None or refusal == "duplicate":
             self._failing_since_s = now_s
         in_grace = now_s - self._failing_since_s < self._grace_s
@@ -130,7 +130,7 @@ class Serving:
         if refusal == "no_room":
             longest_s = _LONG_PAUSE_S
         self._pause_s = min(longest_s, self._visit_s, 2 * self._pause_s or _FIRST_PAUSE_S)
-        pause_s = self._pause_s * self._rng.uniform(0.5, 1.0)
+        pause_s = self._pause_s * (1.0 + rng) / 2
         self.looked_s = min(self.looked_s, now_s)
         if refusal == "duplicate":
             # Its jobs are sent under the other name, so it is not overdue before it is judged again.

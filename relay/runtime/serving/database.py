@@ -49,7 +49,8 @@ class Terms(NamedTuple):
     syncs: bool
     #: The settings with which the registry has been compared already.
     compared: Settings | None
-    #: The level at which waking and falling asleep are logged.
+    #: The levels of the log for a database that never sleeps and is opened, and for waking and falling asleep.
+    open_level: int
     sleep_level: int
 
 
@@ -70,7 +71,6 @@ class ServedDatabase:
             sleep_after_s=section.sleep_after_s or math.inf,
             visit_s=section.visit_s if section.sleeps else math.inf,
             grace_s=max(STARTUP_S, 2 * section.connect_timeout_s) if section.sleeps else 0.0,
-            rng=process.rng,
         )
         self._process, self._terms, self._twins = process, terms, twins
         self._visitor = Visitor(process, section)
@@ -364,7 +364,7 @@ class ServedDatabase:
             self._fail(None)
 
     def _fail(self, refusal: Refusal | None, why: str = "", *, may_be_starting: bool = False) -> None:
-        self.machine.fail(time.monotonic(), refusal, may_be_starting=may_be_starting)
+        self.machine.fail(time.monotonic(), refusal, self._process.rng.random(), may_be_starting=may_be_starting)
         self._twins.miss(self.name)
         self._process.junction.line_up(self.name, {})
         if refusal is None or refusal != self.machine.refusal:
@@ -380,7 +380,7 @@ class ServedDatabase:
         machine = self.machine
         if not (machine.stopped or machine.state == "refused"):
             if self._logged is not None or not machine.sleeps:
-                event(logging.INFO, "database_served")
+                event(logging.INFO if self._logged else self._terms.open_level, "database_served")
             self._logged = None
             if self.outbox is not None and machine.sleeps:
                 event(self._terms.sleep_level, "database_awake")

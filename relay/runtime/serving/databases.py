@@ -99,7 +99,7 @@ class ServedDatabases:
                 retries=RETRIES_AT_ONCE,
                 awake=section.max_awake if section.sleeps else VISITS_AT_ONCE,
                 on_place=lambda database: self.by_name[database].go_on(),
-                rng=self._process.rng,
+                shuffle=self._process.rng.shuffle,
             )
         return ServedDatabase(self._process, section, self._terms(), self._servers[name], self._twins)
 

@@ -12,7 +12,7 @@ class Line:
 
     def __init__(self, rng=None, holders=("test",)):
         self.admitted = list(holders)
-        self.places = Places(len(holders), self.admitted.append, rng)
+        self.places = Places(len(holders), self.admitted.append, rng and rng.shuffle)
         assert all(self.places.request(name, Need.DUE, 0) for name in holders)
 
     def join(self, names, need=Need.DUE, now_s=0):

@@ -52,9 +52,7 @@ class Database:
 
     def __init__(self, world, name, sleep_after_s):
         self.world, self.name = world, name
-        self.machine = Serving(
-            name, world.server, sleep_after_s=sleep_after_s, visit_s=NEVER_S, grace_s=0, rng=world.rng
-        )
+        self.machine = Serving(name, world.server, sleep_after_s=sleep_after_s, visit_s=NEVER_S, grace_s=0)
         self.jobs, self.wakings = [], 0
         self.settled_s = self.advanced_s = -math.inf
         self.steps = self.run()
@@ -93,7 +91,7 @@ class Database:
         for _ in range(self.world.rng.randint(1, 2)):
             yield
         if self.world.rng.random() < self.world.failures:
-            self.machine.fail(self.world.now_s, "unreachable")
+            self.machine.fail(self.world.now_s, "unreachable", self.world.rng.random())
             for each in self.world.receivers:
                 each.waitlist.leave(self.name)
             return None
@@ -155,7 +153,9 @@ class World:
 
     def __init__(self, seed, trouble, *, count=12, max_awake=3, sleep_after_s=1.0):
         self.rng, self.now_s, self.failures, self.max_awake = random.Random(seed), 0.0, 0.0, max_awake
-        self.server = Server(visits=VISITS, retries=RETRIES, awake=max_awake, on_place=lambda _name: None, rng=self.rng)
+        self.server = Server(
+            visits=VISITS, retries=RETRIES, awake=max_awake, on_place=lambda _name: None, shuffle=self.rng.shuffle
+        )
         self.healthy, self.troubled = self.receivers = Receiver(FINE), Receiver(TROUBLES[trouble])
         self.databases = {f"db{number}": Database(self, f"db{number}", sleep_after_s) for number in range(count)}
         self.run(5)
