@@ -5,9 +5,11 @@ import signal
 import pytest
 
 from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.cases import long_except
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, origins, run
 from tests.support.ports import free_port
+from tests.support.receiver import accept
 from tests.system.sleep.proxy import Counting
 from tests.system.sleep.sleepers import NEVER_S, TOKEN
 
@@ -34,6 +36,7 @@ async def address(postgres):
 
 
 async def start_with_a_duplicate(site, shop, dsn, address, mode):
+    site.receiver.answer = accept
     site.installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
     site.installation.configure(shop, database=MODES[mode], databases=named({"first": dsn, "second": address.dsn(dsn)}))
     replica = await site.start()
@@ -41,7 +44,7 @@ async def start_with_a_duplicate(site, shop, dsn, address, mode):
     return replica
 
 
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", long_except(MODES, "awake", "request"))
 async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_its_own(
     site, shop, several, address, own, template, mode
 ):

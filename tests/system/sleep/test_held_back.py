@@ -116,7 +116,7 @@ async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_ba
     assert len([name for name in woken if name in HELD]) <= MAX_AWAKE, woken
 
 
-@pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker", "rate"))
+@pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker"))
 async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail, several, way):
     await mail.configure(several(*HELD), way)
     await mail.start_with_a_job_in(HELD)
@@ -124,7 +124,7 @@ async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail,
     await site.asleep(*mail.without_a_request(HELD))
 
 
-@pytest.mark.parametrize("way", long_except(WAYS, "breaker", "hanging"))
+@pytest.mark.parametrize("way", long_except(WAYS, "breaker"))
 async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site, mail, several, way):
     await mail.configure(several(*HELD), way, retry_after_s=3)
     await mail.start_with_a_job_in(HELD)
