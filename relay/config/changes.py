@@ -7,7 +7,7 @@ from pathlib import Path
 
 from relay.config import yaml_file
 from relay.config.cross_checks import conflicts
-from relay.config.errors import KeyPath, dotted
+from relay.config.errors import KeyPath, KeyProblem, dotted
 from relay.config.resolve import file_digest
 from relay.config.secrets import Secret, from_file
 from relay.config.settings import Settings
@@ -68,6 +68,10 @@ def needs_restart(running: Settings, wanted: Settings) -> list[str]:
 
 def live(wanted: Settings, running: Settings) -> Settings:
     """Return `wanted`, but with the sections of `running` that need a restart; raises ConfigError if they conflict."""
+    if wanted.databases.is_present != running.databases.is_present:
+        change = "from database.dsn to databases" if wanted.databases.is_present else "from databases to database.dsn"
+        text = f"the change {change} needs a restart; restart this replica, or undo the change"
+        raise wanted.origin.error([KeyProblem((), text)])
     kept = {section: getattr(running, section) for section in NEED_RESTART}
     settings = wanted.model_copy(update=kept)
     return settings.without(list(conflicts(settings)))

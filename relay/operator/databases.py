@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from relay.config import Settings, databases
+from relay.config.databases import ListedDatabases
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS, raise_if_cancelled
 from relay.database.connection.listing import read_list
@@ -14,18 +15,26 @@ _EMPTY = (
     "the list has become empty or has no valid row, which is usually a mistake, so its databases stay in use; "
     "if that is meant, restart the replicas"
 )
+_NONE_LEFT = (
+    "the list has no valid row and no database is named, so the previous databases stay in use; add a row or correct "
+    "the configuration, or if that is meant, restart the replicas"
+)
 
 
 class Directory:
     """The databases as of the last `refresh`. `settings` returns the current ones.
 
     A list that cannot be read or has become empty changes nothing. Nor does a faulty row: its database stays as it was.
+    Nor do settings that would leave no database at all.
     """
 
     def __init__(self, settings: Callable[[], Settings]) -> None:
         self._settings = settings
         self._rows: Mapping[str, Listed] = {}
-        self._built_from: tuple[Settings, list[Listed]] = settings(), []
+        # The section with which the rows were read.
+        self._read_with = settings().databases.listed
+        self._built_from = settings(), self._read_with, list[Listed]()
+        self._none_left = False
         #: The settings of each database by name, the named ones first. A single database has the name "". The mapping
         #: is replaced and never changed, so any thread may read it.
         self.members: Mapping[str, DatabaseSection] = self._members()
@@ -53,16 +62,20 @@ class Directory:
             self._rows, self.list_fault, self.row_faults = {}, None, {}
         settings, rows = self._settings(), list(self._rows.values())
         # A thousand sections take so long to build that deliveries would notice it.
-        if settings is not self._built_from[0] or rows != self._built_from[1]:
-            self.members, self._built_from = self._members(), (settings, rows)
+        if settings is not self._built_from[0] or (self._read_with, rows) != self._built_from[1:]:
+            wanted, self._built_from = self._members(), (settings, self._read_with, rows)
+            self._none_left = bool(self.members) and not wanted
+            self.members = wanted or self.members
 
     async def refresh(self) -> None:
         """Reads the named databases from the settings, and runs the query of the listed ones."""
-        if self._settings().databases.listed.is_present:
-            self._take(await self._read())
+        if (section := self._settings().databases.listed).is_present:
+            self._take(await self._read(), section)
         self.reconfigure()
+        if self._none_left:
+            self.list_fault = self.list_fault or _NONE_LEFT
 
-    def _take(self, found: Checked | str) -> None:
+    def _take(self, found: Checked | str, section: ListedDatabases) -> None:
         if isinstance(found, str):
             self.list_fault = found
         elif self._rows and not found.rows and self._rows.keys().isdisjoint(found.faults):
@@ -71,7 +84,7 @@ class Directory:
             before = [{"name": name, **self._rows[name].address} for name in found.faults if name in self._rows]
             # A host that the configuration has ceased to allow is not kept.
             kept = checked(before, hosts=self._settings().databases.listed.hosts, named=()).rows
-            self._rows = {row.name: row for row in (*found.rows, *kept)}
+            self._rows, self._read_with = {row.name: row for row in (*found.rows, *kept)}, section
             self.list_fault, self.row_faults = None, found.faults
 
     async def _read(self) -> Checked | str:
@@ -98,7 +111,9 @@ class Directory:
             return {"": settings.database}
         named = databases.named(settings.database, settings.databases)
         rows = [row for row in self._rows.values() if row.name not in named]
-        return named | databases.listed(settings.database, settings.databases.listed, rows)
+        # Without `base_dsn`, a mistake in `dsn` would move every listed database to where not even the list is.
+        section = settings.databases.listed if settings.databases.listed.base_dsn else self._read_with
+        return named | databases.listed(settings.database, section, rows)
 
 
 async def identity(database: Database) -> str:

@@ -3,23 +3,36 @@
 import json
 
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from relay.config import load
 from relay.operator.databases import Directory
 
 
 @pytest.fixture
-def listing(tmp_path, database):
-    """Returns a directory after it has run this query. All calls share the directory."""
+def configure(tmp_path):
+    """Returns a directory that has this section `databases`, and has not read its list. All calls share it."""
     file, settings, directories = tmp_path / "relay.yaml", [], []
 
-    async def run(query, hosts=("*.db.internal", "127.0.0.1")):
-        listed = {"dsn": database, "query": query, "hosts": hosts}
-        file.write_text(json.dumps({"databases": {"named": {"north": {"dsn": database}}, "listed": listed}}))
+    def run(**section):
+        file.write_text(json.dumps({"databases": section}))
         settings[:] = [load(file, {})]
         directories[:] = directories or [Directory(lambda: settings[0])]
-        await directories[0].refresh()
+        directories[0].reconfigure()
         return directories[0]
+
+    return run
+
+
+@pytest.fixture
+def listing(configure, database):
+    """Returns that directory after it has run this query."""
+
+    async def run(query, hosts=("*.db.internal", "127.0.0.1"), *, named=("north",), dsn=database):
+        listed = {"dsn": dsn, "query": query, "hosts": hosts}
+        directory = configure(named={name: {"dsn": database} for name in named}, listed=listed)
+        await directory.refresh()
+        return directory
 
     return run
 
@@ -95,3 +108,43 @@ async def test_a_list_of_only_faulty_new_rows_counts_as_empty(listing):
     found = await listing(rows("('ACME', 'acme')"))
     assert list(found.members) == ["north", "acme"]
     assert ["has become empty" in found.faults[0], "'ACME' is no name" in found.faults[1]] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("query", "fault"),
+    [
+        ("SELECT name, dbname FROM missing", "the list cannot be read"),
+        ("SELECT 'a' AS name, 'a' AS dbname WHERE false", "the previous databases stay in use"),
+        (rows("('ACME', 'acme')"), "the previous databases stay in use"),
+    ],
+)
+async def test_named_databases_stay_until_the_list_that_replaces_them_has_one(
+    configure, listing, database, query, fault
+):
+    configure(named={"north": {"dsn": database}})
+    found = await listing(query, named=())
+    assert list(found.members) == ["north"]
+    assert fault in found.list_fault
+    found = await listing(rows("('acme', 'acme')"), named=())
+    assert (list(found.members), found.faults) == (["acme"], [])
+
+
+async def test_the_last_database_stays_although_its_host_is_no_longer_allowed(listing):
+    query = rows("('acme', '127.0.0.1')", columns="name, host")
+    await listing(query, named=())
+    found = await listing(query, hosts=[], named=())
+    assert list(found.members) == ["acme"]
+    assert "the previous databases stay in use" in found.list_fault
+
+
+async def test_listed_databases_follow_a_new_dsn_only_once_the_list_is_read_there(listing, database):
+    query = rows("('acme', 'acme')")
+    before = (await listing(query)).members["acme"].current_dsn()
+    assert (await listing(query, dsn="host=/nonexistent-folder")).members["acme"].current_dsn() == before
+    moved = await listing(query, dsn=make_conninfo(database, application_name="moved"))
+    assert "moved" in moved.members["acme"].current_dsn()
+
+
+async def test_a_list_that_is_empty_from_the_start_is_no_fault(listing):
+    found = await listing("SELECT 'a' AS name, 'a' AS dbname WHERE false", named=())
+    assert (found.members, found.faults) == ({}, [])

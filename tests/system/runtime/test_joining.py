@@ -173,6 +173,37 @@ async def test_a_list_that_is_empty_or_cannot_be_read_changes_nothing(
     assert replica.logged("database_left") == []
 
 
+@pytest.mark.parametrize("begins_with_several", [True, False])
+async def test_a_reload_between_one_database_and_several_is_refused_and_deliveries_go_on(
+    installation, receiver: Receiver, begins_with_several
+):
+    one, many = {}, {"databases": named({"acme": installation.dsn})}
+    before, after = (many, one) if begins_with_several else (one, many)
+    installation.configure(shop(receiver), **before)
+    assert (await installation.command("sync")).code == 0
+    replica = await installation.start()
+    installation.configure(shop(receiver), **after)
+    replica.signal(signal.SIGHUP)
+    assert "needs a restart" in (await replica.event("configuration_refused"))["why"]
+    await insert(installation.dsn)
+    await receiver.wait_for(1)
+
+
+async def test_a_reload_from_named_databases_to_an_empty_list_keeps_them(
+    installation, receiver: Receiver, control, several
+):
+    dsns = several("acme")
+    installation.configure(shop(receiver), databases=named(dsns))
+    replica = await installation.start()
+    await replica.event("database_served", database="acme")
+    installation.configure(shop(receiver), databases=control.section)
+    replica.signal(signal.SIGHUP)
+    await replica.event("database_list_refused")
+    await insert(dsns["acme"])
+    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert replica.logged("database_left") == []
+
+
 async def test_a_silent_database_and_an_unreachable_one_fail_neither_the_start_nor_a_probe(
     installation, receiver: Receiver, several
 ):

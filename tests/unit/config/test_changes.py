@@ -118,6 +118,15 @@ def test_a_change_that_is_valid_only_after_a_restart_is_refused(loaded: Load) ->
         live(wanted, running)
 
 
+def test_a_change_between_one_database_and_several_is_refused_in_both_directions(loaded: Load) -> None:
+    one = loaded(PLAIN)
+    several = loaded(PLAIN + "databases: {named: {north: {dsn: host=north}}}", RELAY_DATABASE_DSN="")
+    with pytest.raises(ConfigError, match=r"relay\.yaml: the change from databases to database\.dsn needs a restart"):
+        live(one, several)
+    with pytest.raises(ConfigError, match=r"relay\.yaml: the change from database\.dsn to databases needs a restart"):
+        live(several, one)
+
+
 @pytest.mark.parametrize("changed", ["relay.yaml", "secret", "ca.pem"])
 def test_a_configuration_is_current_until_one_of_its_files_changes(tmp_path: Path, changed: str) -> None:
     (tmp_path / "secret").write_text(SECRET)
