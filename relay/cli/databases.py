@@ -26,6 +26,11 @@ _PROGRESS_S = 5.0
 _MOST_FOLLOWED = 32
 # A filter names something that only some of the databases may have.
 _ABSENT = (NotFoundError, UnknownDestinationError)
+_NO_ROWS = "databases.listed: the query returns no database"
+_STILL_SERVED = (
+    f"{_NO_ROWS}, so no listed one was changed, but running replicas may still serve those of their previous list; "
+    "restore its rows and run the command again, or choose a named database with --database"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,11 +95,15 @@ async def work_on_all(
     work: Callable[[Settings], Awaitable[int | None]],
     *,
     skip_unreachable: bool = False,
+    needs_rows: bool = True,
 ) -> int:
-    """Runs `work`, which prints its own result, on each database. Returns MISSED, or else its highest exit code."""
+    """Runs `work`, which prints its own result, on each database. Returns MISSED, or else its highest exit code.
+
+    Work that only reads, or that comes before the first row as in a first deployment, passes `needs_rows=False`.
+    """
     if skip_unreachable and CHOSEN in context.meta:
         raise click.UsageError("--skip-unreachable and --database cannot be combined")
-    covered = await cover(context, settings, work)
+    covered = await cover(context, settings, work, needs_rows=needs_rows)
     codes = [code or 0 for code in covered.results.values()]
     return covered.conclude(skip_unreachable=skip_unreachable) or max(codes, default=0)
 
@@ -137,18 +146,20 @@ async def cover(
     *,
     endless: bool = False,
     quiet: bool = False,
+    needs_rows: bool = False,
 ) -> Covered[T]:
     """Runs `work` on each database, and says on standard error which fail. With one database it raises the error.
 
-    Work that is `endless` runs on all databases at once. If `quiet`, the caller says which fail.
+    Work that is `endless` runs on all databases at once. If `quiet`, the caller says which fail. If it `needs_rows`, an
+    empty list is a fault: replicas ignore such a list, so they may serve databases that the work does not reach.
     """
     if not covers_all(context, settings):
         own = await one_database(context, settings)
         return Covered({own.database.name: Done(await work(own))})
     directory = Directory(lambda: settings)
     await directory.refresh()
-    if not (directory.members or directory.faults):
-        remark("databases.listed: the query returns no database")
+    if directory.lists_nothing and not (needs_rows or directory.members):
+        remark(_NO_ROWS)
 
     async def named(section: DatabaseSection) -> T:
         SUBJECT.set(Subject(section.name, among_all=True))
@@ -166,7 +177,7 @@ async def cover(
     covered = Covered({name: each for name, each in outcomes.items() if name not in absent}, directory.faults)
     if absent and not (covered.results or covered.missed or covered.faults):
         raise next(iter(Covered(absent).missed.values())).error
-    return covered
+    return Covered(covered.outcomes, [_STILL_SERVED]) if needs_rows and directory.lists_nothing else covered
 
 
 def _is_absent(outcome: Outcome[T]) -> bool:

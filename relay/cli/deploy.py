@@ -35,7 +35,7 @@ async def migrate(context: click.Context, *, only_check: bool, sql: bool, after:
         click.echo(upgrade.script(after), nl=False)
         return 0
     work = _compare if only_check else _migrate
-    return await work_on_all(context, load_settings(context), work, skip_unreachable=skip_unreachable)
+    return await work_on_all(context, load_settings(context), work, skip_unreachable=skip_unreachable, needs_rows=False)
 
 
 async def _compare(settings: Settings) -> int:
@@ -88,7 +88,7 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
             synced = await registry.sync(destinations, generation=generation, retire=unwanted, endpoints=policy)
             return _report_sync(synced, await registry.served(), as_json=as_json)
 
-    code = await work_on_all(context, settings, work, skip_unreachable=skip_unreachable)
+    code = await work_on_all(context, settings, work, skip_unreachable=skip_unreachable, needs_rows=False)
     if several and (unknown := sorted(set(retire) - known)):
         remark(f"{', '.join(unknown)}: not retired, since none of the databases that were synced has registered it")
         return code or 5

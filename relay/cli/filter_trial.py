@@ -63,7 +63,7 @@ async def filter_trial(
         else:
             say(_text(trial))
 
-    return await work_on_all(context, settings, work)
+    return await work_on_all(context, settings, work, needs_rows=False)
 
 
 def _text(trial: Trial) -> str:

@@ -48,6 +48,11 @@ class Directory:
         """A sentence for everything that is wrong with the list."""
         return [f"databases.listed: {each}" for each in (self.list_fault, *self.row_faults.values()) if each]
 
+    @property
+    def lists_nothing(self) -> bool:
+        """Whether there is a list, and it has neither a row nor a fault."""
+        return self._settings().databases.listed.is_present and not (self._rows or self.faults)
+
     def member(self, name: str) -> DatabaseSection:
         """Returns the settings of one database. Raises NotFoundError."""
         if found := self.members.get(name):

@@ -50,10 +50,10 @@ class Shards:
         lines = [f"{group}: {json.dumps(keys)}" for group, keys in groups.items()]
         self.file.write_text("\n".join([CONFIGURATION + more, *lines]))
 
-    def configure_endpoints(self, named: Mapping[str, str]) -> None:
+    def configure_endpoints(self, named: Mapping[str, str], *, listed: tuple[str, str] | None = None) -> None:
         """Like `configure`, with the section `endpoints`."""
         self.variables["ENDPOINT_KEY"] = KEY
-        self.configure(named, more=f"endpoints: {json.dumps({**SECTION, 'deadline_s': 5})}")
+        self.configure(named, listed=listed, more=f"endpoints: {json.dumps({**SECTION, 'deadline_s': 5})}")
 
     async def __call__(self, *arguments: str) -> Result:
         return await self._run_relay(*arguments, RELAY_CONFIG=str(self.file), **SECRETS, **self.variables)

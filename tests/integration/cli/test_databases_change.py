@@ -11,6 +11,7 @@ __all__ = ["_second", "dsns", "shards"]  # fixtures
 REGISTERED = "SELECT name FROM outbox.destination WHERE retired_at IS NULL ORDER BY name"
 PAUSED = "SELECT name FROM outbox.destination WHERE paused_why IS NOT NULL"
 BOTH = [("billing",), ("search",)]
+NO_ROWS = "SELECT 'a' AS name, 'a' AS dbname WHERE false"
 
 
 async def test_migrate_continues_past_a_missed_database_and_can_be_run_again(
@@ -79,6 +80,33 @@ async def test_a_fault_of_the_list_counts_as_missed(shards: Shards, database: st
     assert result.code == 7
     assert f"relay: databases.listed: {cause}" in result.err
     assert query(database, REGISTERED) == BOTH
+
+
+@pytest.mark.parametrize(
+    "command", ["pause billing", "resume billing", "endpoint rekey", "capture add orders", "capture remove orders"]
+)
+async def test_a_change_of_all_databases_fails_if_the_list_is_empty(
+    shards: Shards, database: str, command: str
+) -> None:
+    shards.configure_endpoints({}, listed=(database, NO_ROWS))
+    result = await shards(*command.split())
+    assert (result.code, result.out) == (7, "")
+    assert "running replicas may still serve those of their previous list" in result.err
+
+
+async def test_a_pause_beside_an_empty_list_changes_the_named_databases_and_fails(
+    shards: Shards, database: str
+) -> None:
+    shards.configure({"north": database}, listed=(database, NO_ROWS))
+    assert (await shards("pause", "billing")).code == 7
+    assert query(database, PAUSED) == [("billing",)]
+
+
+@pytest.mark.parametrize("command", ["migrate", "sync", "check", "status"])
+async def test_a_first_deployment_succeeds_with_an_empty_list(shards: Shards, database: str, command: str) -> None:
+    shards.configure({}, listed=(database, NO_ROWS))
+    result = await shards(command)
+    assert (result.code, result.err) == (0, "relay: databases.listed: the query returns no database\n")
 
 
 async def test_an_error_of_a_users_trigger_stops_no_other_database(shards: Shards, dsns: dict[str, str]) -> None:
