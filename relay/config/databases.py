@@ -3,7 +3,7 @@
 The text below a key is its description in docs/reference/configuration.md.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from typing import Annotated
 
 from pydantic import Field
@@ -45,7 +45,8 @@ class ListedDatabases(Section):
     """Password for `base_dsn` and `base_listen_dsn`. Default: `database.password`, unless the connection string has
     one."""
     base_listen_dsn: Dsn | None = None
-    """The same for LISTEN, needed if `base_dsn` leads to a pooler in transaction mode. Default: `base_dsn`."""
+    """The same for LISTEN, needed if `base_dsn` leads to a pooler in transaction mode. A row's `port` applies to it
+    only if neither of the two has a port. Default: `base_dsn`."""
     hosts: tuple[_HostPattern, ...] = ()
     """The hosts that a row may name, such as `db-1.internal` or `*.db.internal`. Each of them gets the relay's
     password, or a token of `database.identity`. Default: none."""
@@ -89,34 +90,34 @@ def _connections(
 def named(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
     """Return the settings of each named database, in the order of the file."""
     return {
-        name: _own(common, name, each.dsn, each.password, each.listen_dsn) for name, each in databases.named.items()
+        name: _own(common, each.dsn, each.password, each.listen_dsn).of(name, {}, f"databases.named.{name}.")
+        for name, each in databases.named.items()
     }
 
 
 def control(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
     """Return the settings of the database in which the query runs."""
-    return _own(common, "", section.dsn, section.password, None)
+    return _own(common, section.dsn, section.password, None).of("", {}, "databases.listed.")
 
 
 def listed(common: DatabaseSection, section: ListedDatabases, rows: Iterable[Listed]) -> dict[str, DatabaseSection]:
     """Return the settings of the databases in these rows of the list."""
     dsn = section.base_dsn or section.dsn
     password = section.base_password or (None if section.base_dsn else section.password)
-    return {row.name: _own(common, row.name, dsn, password, section.base_listen_dsn, row.address) for row in rows}
+    return {
+        row.name: _own(common, dsn, password, section.base_listen_dsn).of(
+            row.name, row.address, "databases.listed.base_"
+        )
+        for row in rows
+    }
 
 
 def _own(
-    common: DatabaseSection,
-    name: str,
-    dsn: Secret | None,
-    password: Secret | None,
-    listen_dsn: Secret | None,
-    address: Mapping[str, str] | None = None,
+    common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None
 ) -> DatabaseSection:
     if password is None and dsn is not None and not holds_secret(dsn.get_secret_value()):
         password = common.password
-    own = common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn})
-    return own.of(name, address or {})
+    return common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn})
 
 
 def problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:

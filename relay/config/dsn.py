@@ -37,11 +37,11 @@ def dsn_fault(text: str) -> str | None:
     return _ADVICE if parts is None or _cut_short(text) or not _plausible(parts) else None
 
 
-def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str] | None = None) -> str:
+def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str], key: str) -> str:
     """Return the connection string with the password, both as their files contain them now.
 
     The parameters in `address` replace its own; another user gets no password. Raises ConfigError if one of them cannot
-    be used.
+    be used; `key` names the connection string there.
     """
     texts = []
     for secret in (dsn, password):
@@ -50,8 +50,8 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
             raise ConfigError(f"database: {now.fault}")
         texts.append(now.get_secret_value() if now else "")
     if fault := dsn_fault(texts[0]):
-        raise ConfigError(f"database.dsn: {fault}")
-    replaced = dict(address or {})
+        raise ConfigError(f"{key}: {fault}")
+    replaced = dict(address)
     if "host" in replaced:
         replaced["hostaddr"] = ""  # libpq would connect there, whatever the host is
     if "user" in replaced and replaced["user"] != (own := conninfo_to_dict(texts[0])).get("user"):
@@ -66,6 +66,11 @@ def address_of(dsn: Secret) -> list[str | None]:
     """Return the parameters that say to which database a connection string leads."""
     parts = parameters(dsn.get_secret_value()) or {}
     return [parts.get(key) for key in ("host", "hostaddr", "port", "dbname", "service")]
+
+
+def has_port(dsn: Secret) -> bool:
+    """Whether a connection string names a port."""
+    return bool((parameters(dsn.get_secret_value()) or {}).get("port"))
 
 
 def holds_secret(text: str) -> bool:

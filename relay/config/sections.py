@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from relay.config.dsn import address_of, current_dsn, has_password
+from relay.config.dsn import address_of, current_dsn, has_password, has_port
 from relay.config.secrets import Secret
 from relay.config.value_types import (
     Dsn,
@@ -84,6 +84,7 @@ class DatabaseSection(Section):
     """With `sleep_after_s`: how many databases of one server a replica keeps awake at a time. The others take turns."""
     _name: str = PrivateAttr(default="")
     _address: Mapping[str, str] = PrivateAttr(default={})
+    _prefix: str = PrivateAttr(default="database.")
 
     @property
     def name(self) -> str:
@@ -106,27 +107,38 @@ class DatabaseSection(Section):
         secrets = [each and (each.file or each) for each in (self.dsn, self.password, self.listen_dsn)]
         return secrets, [address_of(each) for each in (self.dsn, self.listen_dsn) if each], self._address
 
-    def of(self, name: str, address: Mapping[str, str]) -> Self:
-        """Make this the section of one of several databases; `address` replaces parameters of libpq."""
-        self._name, self._address = name, address
+    def of(self, name: str, address: Mapping[str, str], prefix: str) -> Self:
+        """Make this the section of one of several databases.
+
+        `address` replaces parameters of libpq, and the paths of the database's own keys begin with `prefix`.
+        """
+        self._name, self._address, self._prefix = name, address, prefix
         return self
+
+    def path(self, key: Literal["dsn", "listen_dsn"]) -> str:
+        """Return the setting that gives this database its `key`, for a message."""
+        return self._prefix + key
 
     def as_user(self, user: str | None) -> Self:
         """Return the section for another user of the same database, whose password libpq has to find."""
-        return self if user is None else self.model_copy().of(self._name, {**self._address, "user": user})
+        return self if user is None else self.model_copy().of(self._name, {**self._address, "user": user}, self._prefix)
 
     def current_dsn(self) -> str:
         """Return `dsn` with the password, as their files contain them now, or with `identity`. Raises ConfigError."""
-        return self._current(self.dsn)
+        return self._current(self.dsn, self._address)
 
     def current_listen_dsn(self) -> str:
         """Return the same for the connection that listens."""
-        return self._current(self.listen_dsn or self.dsn)
+        address = dict(self._address)
+        # A listed port is that of the pooler, which `listen_dsn` is there to bypass.
+        if self.listen_dsn and any(has_port(each) for each in (self.dsn, self.listen_dsn) if each):
+            address.pop("port", None)
+        return self._current(self.listen_dsn or self.dsn, address)
 
-    def _current(self, dsn: Secret | None) -> str:
+    def _current(self, dsn: Secret | None, address: Mapping[str, str]) -> str:
         if dsn is None:
             raise ConfigError("the configuration has several databases; choose one with --database")
-        text = current_dsn(dsn, self.password, self._address)
+        text = current_dsn(dsn, self.password, address, self.path("listen_dsn" if dsn is self.listen_dsn else "dsn"))
         if self.identity is None or has_password(text):
             return text
         identity = DatabaseIdentity(self.identity, 2 * self.connect_timeout_s, self.aws_role_arn, self.azure_client_id)

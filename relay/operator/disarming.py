@@ -59,7 +59,9 @@ async def disarm_copy(
 
 def _refuse_wrong_database(facts: Row, name: str, *, despite_sessions: bool) -> None:
     if facts.database != name:
-        raise _refused(f"database.dsn leads to the database {facts.database}, not to {name}; point it at the copy")
+        raise _refused(
+            f"the connection string leads to the database {facts.database}, not to {name}; point it at the copy"
+        )
     if facts.sessions and not despite_sessions:
         raise _refused(
             f"{name} may be production, since others are connected to it: {', '.join(facts.sessions[:_NAMED])}. "

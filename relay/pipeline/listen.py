@@ -62,7 +62,7 @@ class Listener:
     def _on_connected(self, arrives: bool) -> None:  # noqa: FBT001 - the only argument
         self.hears = arrives
         if not arrives:
-            advice = "set database.listen_dsn to this database, and to bypass a pooler"
+            advice = "point listen_dsn (base_listen_dsn for a listed database) at this database, past any pooler"
             event(logging.WARNING, "listen_hears_nothing", advice=advice)
         if self._loss_reported:
             self._loss_reported = False
@@ -75,5 +75,5 @@ class Listener:
         if not self._loss_reported:
             self._loss_reported = True
             why = " ".join(str(error).split()) or type(error).__name__
-            advice = "until LISTEN works again, polling finds new jobs; see database.listen_dsn"
+            advice = "until LISTEN works again, polling finds new jobs; `relay check` names the setting to correct"
             event(logging.WARNING, "listen_away", why=why, advice=advice)

@@ -117,7 +117,7 @@ class Loop:
             return _SHORTAGE_PAUSE_S
         if isinstance(error, LOGIN_REFUSED):
             if self._is_new("login_refused", why):
-                advice = "correct database.password, database.identity or database.dsn; a file is read again each time"
+                advice = "correct this database's password or dsn, or database.identity; a file is read again each time"
                 event(logging.ERROR, "login_refused", loop=self.name, why=why, advice=advice)
         elif isinstance(error, UNAVAILABLE):
             if self._is_new("database_away", why):

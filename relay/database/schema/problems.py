@@ -40,7 +40,7 @@ _REUSED_IDS = (
     "new rows, or new jobs would overtake older ones; run `relay advance-ids`"
 )
 STANDBY_ADVICE = (
-    "name the primary in database.dsn, or all hosts and target_session_attrs=read-write; if there is none, a "
+    "name the primary in the connection string, or all hosts and target_session_attrs=read-write; if there is none, a "
     "superuser's SELECT pg_promote() makes this server the primary"
 )
 

@@ -25,7 +25,7 @@ _RESTORE = "its role outbox_relay has lost these grants: run `relay migrate`, wh
 _RESTORE_READER = "its role outbox_reader has lost a grant: have the owner of the schema run `relay migrate`"
 _READER = (
     "this user has the role outbox_reader, which is for commands that change nothing, and cannot run a replica: to "
-    "check a deployment, run `relay check` with the database.dsn of its replicas"
+    "check a deployment, run `relay check` with the connection string of its replicas"
 )
 
 
@@ -155,20 +155,20 @@ async def _listen(settings: Settings) -> Finding:
     database = settings.database
     if not settings.replica.notify:
         return Finding("listen", "ok", "disabled; replicas find new jobs by polling")
-    key = "listen_dsn" if database.listen_dsn else "dsn"
+    key = database.path("listen_dsn" if database.listen_dsn else "dsn")
     dsn = database.current_listen_dsn()
     try:
         heard = await notifications.arrive(dsn, database.current_dsn(), database.connect_timeout_s)
     except UNAVAILABLE as error:
-        return Finding("listen", "fault", f"database.{key} at {server_name(dsn)} cannot be reached: {_one_line(error)}")
+        return Finding("listen", "fault", f"{key} at {server_name(dsn)} cannot be reached: {_one_line(error)}")
     if heard:
         return Finding("listen", "ok", "notifications arrive")
     return Finding(
         "listen",
         "warning",
-        f"notifications do not arrive over database.{key}, probably because of a connection pooler, or because it is "
-        "another database: correct database.listen_dsn, or set replica.notify to false; until then, replicas find new "
-        "jobs by polling",
+        f"notifications do not arrive over {key}, probably because of a connection pooler, or because it is another "
+        f"database: correct {database.path('listen_dsn')}, or set replica.notify to false; until then, replicas find "
+        "new jobs by polling",
     )
 
 

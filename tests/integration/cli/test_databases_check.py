@@ -1,9 +1,12 @@
 """`relay check` with several databases."""
 
+import json
+
 import pytest
 
-from tests.integration.cli.conftest import Result
+from tests.integration.cli.conftest import Result, configure
 from tests.integration.cli.shards import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
+from tests.support.databases import dbname
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
@@ -29,6 +32,19 @@ async def test_the_configuration_is_checked_once_and_each_database(
     assert [(name, text.split(",")[0]) for name, _, text in found(result, "served")] == [
         ("south", "no replica serves this database")
     ]
+
+
+async def test_the_advice_about_listen_names_the_setting_of_that_database(shards: Shards, dsns: dict[str, str]) -> None:
+    named = {"north": {"dsn": dsns["north"], "listen_dsn": dsns["south"]}}
+    listed = {
+        "dsn": dsns["north"],
+        "query": f"SELECT 'south' AS name, '{dbname(dsns['south'])}' AS dbname",
+        "base_listen_dsn": "host=/nonexistent-folder",
+    }
+    configure(shards.file, more=f"databases: {json.dumps({'named': named, 'listed': listed})}")
+    north, south = (sentence for *_, sentence in found(await shards("check", "--json"), "listen"))
+    assert "correct databases.named.north.listen_dsn," in north
+    assert south.startswith("databases.listed.base_listen_dsn at /nonexistent-folder")
 
 
 async def test_equal_findings_share_a_line_and_faults_come_last(shards: Shards, dsns: dict[str, str]) -> None:

@@ -64,6 +64,24 @@ def test_a_row_replaces_only_the_address_of_the_base(loaded):
     }
 
 
+@pytest.mark.parametrize(
+    ("keys", "port"),
+    [
+        ("base_dsn: port=6432, base_listen_dsn: port=5432", "5432"),
+        ("base_listen_dsn: port=5432", "5432"),
+        ("base_dsn: port=6432, base_listen_dsn: host=direct", None),
+        ("base_dsn: host=pooler, base_listen_dsn: host=direct", "6433"),
+        ("base_dsn: port=6432", "6433"),
+    ],
+)
+def test_a_listed_port_applies_to_base_listen_dsn_only_if_no_base_has_a_port(loaded, keys, port):
+    settings = loaded("databases: {listed: {dsn: host=control, query: q, " + keys + "}}", **SEVERAL)
+    row = Listed("acme", {"port": "6433", "dbname": "acme"})
+    [found] = databases.listed(settings.database, settings.databases.listed, [row]).values()
+    working, listening = map(conninfo_to_dict, (found.current_dsn(), found.current_listen_dsn()))
+    assert (working["port"], listening.get("port"), listening["dbname"]) == ("6433", port, "acme")
+
+
 def test_another_base_does_not_get_the_password_of_the_list(loaded):
     text = "databases: {listed: {dsn: host=control, password: {env: OWN}, query: SELECT 1, base_dsn: host=base}}"
     assert "password" not in listed(loaded(text, **SEVERAL), dbname="acme")

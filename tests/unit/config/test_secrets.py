@@ -193,7 +193,7 @@ def test_a_connection_string_in_a_file_is_read_again(loaded: Load, tmp_path: Pat
     file.write_text("postgresql://u:two@h/app")
     assert database.current_listen_dsn() == "postgresql://u:two@h/app"
     file.write_text("postgresql://u:t@o@h/app")
-    with pytest.raises(ConfigError, match=r"^database\.dsn: not a connection string"):
+    with pytest.raises(ConfigError, match=r"^database\.listen_dsn: not a connection string"):
         database.current_listen_dsn()
 
 
