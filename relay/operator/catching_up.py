@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.destination import Destination
@@ -62,6 +62,7 @@ async def catch_up(
         # A registry with only some of the destinations would count as synced, and never get the others.
         await registry.sync(destinations, generation=generation, retire=(), endpoints=endpoints, skip_locked=False)
     except CONFLICTS as error:
+        raise_if_audit_id_used(error)
         raise RelayError(
             "another session holds a lock on the registry; end its transaction, which pg_locks shows"
         ) from error

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.store import lanes
@@ -156,6 +156,7 @@ class Jobs:
         try:
             return await self._cancel(job_id, reason, dry_run=dry_run)
         except CONFLICTS as conflict:
+            raise_if_audit_id_used(conflict)
             raise RelayError(f"job {job_id} or its entity is locked by another session; try again") from conflict
 
     async def _cancel(self, job_id: int, reason: str | None, *, dry_run: bool) -> Cancelled:

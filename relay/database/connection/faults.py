@@ -54,6 +54,10 @@ ERRORS = (psycopg.Error, *UNAVAILABLE)
 _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
 # libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
 _REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
+_AUDIT_ID_USED = (
+    "the change cannot be recorded, and was not made: the sequence of outbox.operation gives ids that were used; "
+    "run `relay advance-ids`, and try again"
+)
 
 
 class NoTokenError(errors.InvalidPassword):
@@ -89,6 +93,16 @@ def raise_if_cancelled() -> None:
         raise asyncio.CancelledError
 
 
+def raise_if_audit_id_used(error: Exception) -> None:
+    """Raises RelayError for the one of CONFLICTS that no other session has caused, and that waiting does not end."""
+    if _is_audit_id_used(error):
+        raise RelayError(_AUDIT_ID_USED) from error
+
+
+def _is_audit_id_used(error: Exception) -> bool:
+    return isinstance(error, errors.UniqueViolation) and error.diag.constraint_name == "operation_pkey"
+
+
 def explained(error: Exception) -> RelayError:  # noqa: PLR0911 - one for each kind of error
     """Returns the error as a sentence for an operator. Raises it again if it is a bug."""
     text = " ".join(str(error).split())
@@ -108,6 +122,8 @@ def explained(error: Exception) -> RelayError:  # noqa: PLR0911 - one for each k
                 f"the database cannot be used: another session holds a lock ({error.diag.message_primary or text}); "
                 "end its transaction, which pg_locks and pg_stat_activity show"
             )
+        case _ if _is_audit_id_used(error):
+            return RelayError(_AUDIT_ID_USED)
         case errors.SequenceGeneratorLimitExceeded():
             return RelayError(error.diag.message_primary or text)
         case psycopg.DataError():

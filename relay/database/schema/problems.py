@@ -36,9 +36,13 @@ _SENTENCES = {
     "role": "the role {name} does not exist: run `relay migrate`, which creates it with its grants",
 }
 _REUSED_IDS = (
-    "outbox.{table} would give the id {next} again, though ids up to {highest} were used: the database would refuse "
-    "new rows, or new jobs would overtake older ones; run `relay advance-ids`"
+    "outbox.{table} would give the id {next} again, though ids up to {highest} were used: {effect}; "
+    "run `relay advance-ids`"
 )
+_EFFECTS = {
+    "job": "the database would refuse new rows, or new jobs would overtake older ones",
+    "operation": "deliveries go on, but operators' changes are refused, and those of replicas are not recorded",
+}
 STANDBY_ADVICE = (
     "name the primary in the connection string, or all hosts and target_session_attrs=read-write; if there is none, a "
     "superuser's SELECT pg_promote() makes this server the primary"
@@ -69,7 +73,12 @@ async def _found(source: Database | Transaction, statement: str) -> list[Problem
 async def sequence_problems(source: Database | Transaction) -> list[Problem]:
     """Returns the sequences that would give ids again. Needs the privileges of a replica."""
     return [
-        Problem(_REUSED_IDS.format(table=table, next=next_, highest=highest), stops=True, fault=True)
+        Problem(
+            _REUSED_IDS.format(table=table, next=next_, highest=highest, effect=_EFFECTS[table]),
+            # Only the ids of jobs decide the order of deliveries.
+            stops=table == "job",
+            fault=True,
+        )
         for table, next_, highest in await source.fetch("sequences", {})
     ]
 
@@ -79,7 +88,7 @@ async def add_problems(comparison: Comparison, source: Database | Transaction) -
     if not comparison.usable:
         return comparison
     stopping = [each.sentence for each in await _found(source, "problems") if each.stops]
-    stopping = stopping or [each.sentence for each in await sequence_problems(source)]
+    stopping = stopping or [each.sentence for each in await sequence_problems(source) if each.stops]
     return replace(comparison, sentence="; ".join(stopping), usable=False) if stopping else comparison
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Sequence
 from typing import Protocol, TypeVar
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
 from relay.errors import LaneContentionError
 
 Item = TypeVar("Item")
@@ -30,7 +30,8 @@ async def bisect(items: Sequence[Item], apply: Apply[Item, Result], locked: list
         batch = batches.pop()
         try:
             results += await apply(batch, patient=patient)
-        except (*CONFLICTS, LaneContentionError):
+        except (*CONFLICTS, LaneContentionError) as conflict:
+            raise_if_audit_id_used(conflict)
             patient = False
             if len(batch) > 1:
                 middle = len(batch) // 2

@@ -18,6 +18,8 @@ recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(actor)s::text, 'endpoint disable', d.name, jsonb_build_object('tenant', d.tenant, 'why', d.state_why)
       FROM disabled d
+        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        ON CONFLICT (id) DO NOTHING
 ),
 ended AS MATERIALIZED (
     SELECT k.tenant, k.kind FROM outbox.tenant_allowance k WHERE k.ends_at < now() LIMIT %(limit)s FOR UPDATE SKIP LOCKED

@@ -73,5 +73,7 @@ recorded AS (
     SELECT %(actor)s::text, 'endpoint disable', w.name, jsonb_build_object('tenant', w.tenant, 'why', w.disabled_why)
       FROM written w
      WHERE w.disabled_why IS NOT NULL
+        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        ON CONFLICT (id) DO NOTHING
 )
 SELECT extract(epoch FROM min(w.probe_at) - now())::float8 AS probe_in_s FROM written w

@@ -48,6 +48,8 @@ recorded AS (
            jsonb_build_object('destinations', r.destinations,
                               'why', 'routing failed at the INSERT of this job, or of an earlier one of its entity')
       FROM routed r
+        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        ON CONFLICT (id) DO NOTHING
 ),
 forgotten AS (
     DELETE FROM outbox.routing_failure f USING resolved s WHERE f.job_id = ANY (s.ids)

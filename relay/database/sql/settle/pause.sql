@@ -18,5 +18,7 @@ recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(actor)s::text, 'pause', p.name, jsonb_build_object('why', p.paused_why)
       FROM paused p
+        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        ON CONFLICT (id) DO NOTHING
 )
 SELECT p.name FROM paused p
