@@ -89,7 +89,6 @@ async def test_an_outcome_that_disables_its_endpoint_is_written(installation, co
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
 
 
-@pytest.mark.xfail(reason="beat.sql lacks ON CONFLICT (id) DO NOTHING for its operations", strict=True)
 @pytest.mark.usefixtures("behind")
 async def test_a_beat_ends_a_pause_whose_time_is_over(database):
     over = "UPDATE outbox.destination SET paused_at = now() - interval '1 h', paused_until = now(), paused_why = 'test'"

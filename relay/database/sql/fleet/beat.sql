@@ -38,6 +38,8 @@ ended AS (
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(name)s, 'resume', e.name, '{"why": "the pause was limited"}' FROM ended e
+        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        ON CONFLICT (id) DO NOTHING
 ),
 flag AS MATERIALIZED (
     -- Read in the last SELECT, since an unread CTE is not executed.
