@@ -119,7 +119,9 @@ class Deliverer:
         )
         if waited_s > _LINGERS_AFTER_S:
             settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
-        ended = judged(_ended(settlement, result, now_epoch_s), result, destination)
+        ended = _ended(settlement, result, now_epoch_s)
+        if destination.tenancy is not None:
+            ended = judged(ended, result, destination)
         return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
 
 

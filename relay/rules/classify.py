@@ -71,13 +71,25 @@ def classify(
     Location and a short Retry-After that is not valid, without the credentials `withheld`. It quotes nothing of `url`,
     to which the request went.
     """
+    if isinstance(result, Answer) and delivers(result, also_delivered):
+        return Delivered(result.status)
+    return classify_failure(result, permanent_statuses, now_epoch_s, withheld, url)
+
+
+def delivers(answer: Answer, also_delivered: tuple[int, ...]) -> bool:
+    """Whether the receiver has accepted the job."""
+    return 200 <= answer.status <= 299 or answer.status in also_delivered
+
+
+def classify_failure(
+    result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str], url: str
+) -> Failed | Refused | Gone | Unauthorized:
+    """Like `classify`, for a result that is known not to deliver the job."""
     if isinstance(result, Fault):
         detail = _one_line(result.detail)
         if result.error_class is ErrorClass.PATH:
             return Refused(ErrorClass.PATH, detail)
         return Unauthorized(detail) if result.error_class is ErrorClass.TOKEN else Failed(result.error_class, detail)
-    if 200 <= result.status <= 299 or result.status in also_delivered:
-        return Delivered(result.status)
     withheld = tuple(withheld)
     detail = _status_line(result, withheld, url)
     if result.status in permanent_statuses:

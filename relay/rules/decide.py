@@ -17,7 +17,6 @@ from typing import assert_never
 
 from relay.model.delivery import (
     Answer,
-    Delivered,
     ErrorClass,
     Failed,
     Failure,
@@ -30,7 +29,7 @@ from relay.model.delivery import (
 )
 from relay.model.destination import Destination, RequestForm
 from relay.rules.backoff import delay_s
-from relay.rules.classify import classify
+from relay.rules.classify import classify_failure, delivers
 from relay.rules.redact import credentials
 from relay.rules.request_form import PLAIN, with_path
 from relay.rules.response import kept_body
@@ -52,10 +51,10 @@ def decide(
     (0 <= rng < 1) feeds the jitter. `now_epoch_s` is used only if Retry-After is a date. `form` is how the job was
     sent.
     """
+    if isinstance(result, Answer) and delivers(result, form.also_delivered):
+        return Settlement(job, "done", duration_s=duration_s, answer=result.status)
     withheld, url = credentials(destination, result), with_path(destination.url, form.path)
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld, url, form.also_delivered)
-    if isinstance(outcome, Delivered):
-        return Settlement(job, "done", duration_s=duration_s, answer=outcome.status)
+    outcome = classify_failure(result, destination.permanent_statuses, now_epoch_s, withheld, url)
 
     def failure(error_class: ErrorClass, detail: str) -> Failure:
         if isinstance(result, Answer):

@@ -117,19 +117,14 @@ def headers(
     sent.append(("Relay-Attempt", str(job.attempts)))
     if job.entity_key is not None:
         sent.append(("Relay-Entity-Key", _percent_encoded(job.entity_key)))
-    if destination.tenancy is None:
-        sent += _source(job)
+    if job.database and destination.tenancy is None:
+        sent.append(("Relay-Database", job.database))
+    if job.tenant is not None and destination.tenancy is None:
+        sent.append(("Relay-Tenant", _percent_encoded(job.tenant)))
     if job.redrive:
         sent.append(("Relay-Redrive", "true"))
-    fixed = len(sent)
-    for each in destination.signatures:
-        sent += hmac_headers(each, key, timestamp_s, job.body)
-    sent += destination.headers
-    if job.headers and "headers" in reveal:
-        own = _row_headers(job, sent[fixed:])
-        sent += without_aws_headers(own) if isinstance(destination.auth, AwsIdentity) else own
-    for each in destination.signatures:
-        sent += _default_headers(each, job.topic, key, sent[fixed:])
+    if destination.signatures or destination.headers or job.headers:
+        sent += _custom_headers(job, destination, key, timestamp_s, of_row="headers" in reveal)
     _refuse_unsafe(sent)
     return sent
 
@@ -177,18 +172,27 @@ def _key(job: Job, suffix: str) -> str:
     return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.database)}"
 
 
-def _source(job: Job) -> list[tuple[str, str]]:
-    found = [("Relay-Database", job.database)] if job.database else []
-    if job.tenant is not None:
-        found.append(("Relay-Tenant", _percent_encoded(job.tenant)))
-    return found
-
-
 def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) -> list[tuple[str, str]]:
     if traceparent is None and job.traceparent is not None and valid_traceparent(job.traceparent):
         traceparent = job.traceparent
         tracestate = job.tracestate if job.tracestate is not None and valid_tracestate(job.tracestate) else None
     return [(name, value) for name, value in (("traceparent", traceparent), ("tracestate", tracestate)) if value]
+
+
+def _custom_headers(
+    job: Job, destination: Destination, key: str, timestamp_s: int, *, of_row: bool
+) -> list[tuple[str, str]]:
+    """Return the headers in the last three rows of the table above."""
+    added: list[tuple[str, str]] = []
+    for each in destination.signatures:
+        added += hmac_headers(each, key, timestamp_s, job.body)
+    added += destination.headers
+    if job.headers and of_row:
+        own = _row_headers(job, added)
+        added += without_aws_headers(own) if isinstance(destination.auth, AwsIdentity) else own
+    for each in destination.signatures:
+        added += _default_headers(each, job.topic, key, added)
+    return added
 
 
 def _row_headers(job: Job, operators: list[tuple[str, str]]) -> list[tuple[str, str]]:
