@@ -109,7 +109,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def _sending(self) -> bool:
-        return self._paused or len(self._unsent) > 0
+        return self._paused or bool(self._unsent)
 
     def _write_on(self) -> None:
         while self._unsent and not self._paused and not self.closed:

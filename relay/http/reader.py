@@ -23,6 +23,7 @@ _NOT_MODIFIED = 304
 _begins_final = re.compile(rb"HTTP/1\.[01] (?:101|[2-5][0-9]{2})[ \r\n]").match
 _begins_any = re.compile(rb"HTTP/1\.[01] [1-5][0-9]{2}[ \r\n]").match
 _EXAMPLE = b"HTTP/1.1 200 "
+_AROUND_VALUE_BYTES = len(": \r\n")
 _HEADERS_END = re.compile(rb"\n\r?\n")
 
 
@@ -140,7 +141,7 @@ class Reader:
         """Keep a header; join repeated ones with a comma (RFC 9110, section 5.3). Trailers are ignored."""
         if self.status:
             return
-        self._head_bytes += len(name) + len(value) + len(": \r\n")
+        self._head_bytes += len(name) + len(value) + _AROUND_VALUE_BYTES
         if self._head_bytes > HEAD_BYTES:
             raise MalformedError
         key, text = name.lower().decode("latin-1"), value.decode("latin-1").strip(" \t")

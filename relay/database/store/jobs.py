@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import operator
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -143,7 +144,7 @@ class Store:
             return await self._settle(settlements, locked_by, patient=patient)
 
     async def _settle(self, settlements: Sequence[Settlement], locked_by: str, *, patient: bool) -> Settled:
-        batch = sorted(settlements, key=lambda s: s.job.id)
+        batch = sorted(settlements, key=operator.attrgetter("job.id"))
         touched = rows.lanes_of(batch)
         lease = {"locked_by": locked_by, "lease_s": self.lease_s}
         lanes_touched = {**rows.lane_parameters(touched, settled=True), **lease}

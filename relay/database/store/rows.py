@@ -203,7 +203,7 @@ def settled(
             started.append(_job(row, locked_by, sent_s, database, chained[row.destination, row.entity_key]))
         else:
             due.append(row.destination)
-    return Settled(frozenset(batch[row.ordinal - 1].job.token for row in rows), started, due)
+    return Settled(frozenset({batch[row.ordinal - 1].job.token for row in rows}), started, due)
 
 
 def with_discarded(written: Settled, rows: Sequence[Row]) -> Settled:
