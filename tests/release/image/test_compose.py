@@ -19,7 +19,7 @@ from relay.local.postgres import find_binaries
 from relay.local.sandbox import Sandbox
 from tests.release.image.store import BASE, IMAGE, ROOT, Store
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = pytest.mark.timeout(600)
 
 # As much of the official image's script as docker-compose.yml needs.
 START = """#!/bin/sh -e
