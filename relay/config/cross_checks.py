@@ -9,7 +9,7 @@ from relay.config.dsn import holds_secret
 from relay.config.endpoints import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import REFERENCE, Secret, text_of
-from relay.config.sections import ReplicaSection
+from relay.config.sections import ReplicaSection, WebSection
 from relay.config.url import host, is_loopback
 from relay.model.destination import DATABASE_FIELD
 from relay.rules.aws_request import SIGNATURE_HEADERS
@@ -50,13 +50,19 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
     if replica.drain_s + STOP_MARGIN_S > replica.termination_grace_s:
         text = f"{replica.drain_s:g} s + {STOP_MARGIN_S} s must be at most {{other}}, {replica.termination_grace_s:g} s"
         yield KeyProblem(("replica", "drain_s"), text, ("replica", "termination_grace_s"))
-    if settings.web.trusted_user_header and not settings.web.trusted_proxies:
-        text = "is accepted only from {other}, which is not set"
-        yield KeyProblem(("web", "trusted_user_header"), text, ("web", "trusted_proxies"))
+    yield from _web(settings.web)
     for name, destination in settings.destinations.items():
         yield from _own(destination, ("destinations", name))
         yield from _database_field(destination.key_suffix, ("destinations", name, "key_suffix"), settings)
         yield from _requests(destination, ("destinations", name, "requests"), settings)
+
+
+def _web(web: WebSection) -> Iterator[KeyProblem]:
+    if web.trusted_user_header and not web.trusted_proxies:
+        text = "is accepted only from {other}, which is not set"
+        yield KeyProblem(("web", "trusted_user_header"), text, ("web", "trusted_proxies"))
+    if web.wake_url and not web.wake_token:
+        yield KeyProblem(("web", "wake_url"), "needs {other}; set that, or remove this key", ("web", "wake_token"))
 
 
 def _database_identity(settings: "Settings") -> Iterator[KeyProblem]:

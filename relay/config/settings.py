@@ -32,6 +32,7 @@ from relay.config.value_types import Name
 from relay.model import destination as model
 from relay.model.endpoint import PREFIX, EndpointPolicy
 from relay.model.portal import PortalPolicy
+from relay.model.wake import WakeAddress
 
 # The length of the list is not known when a replica starts, so it has file descriptors for this many databases.
 _LISTED_AT_LEAST = 256
@@ -216,6 +217,19 @@ class Settings(BaseSettings):
         if problems:
             raise self._origin.error(problems)
         return token
+
+    def resolved_wake_address(self) -> WakeAddress | None:
+        """Return where to send wake requests; None without `web.wake_url`.
+
+        Raises ConfigError if the wake token cannot be used. The other tokens may be missing, as in an operator's shell.
+        """
+        if self.web.wake_url is None:
+            return None
+        problems: list[KeyProblem] = []
+        token = resolve_wake_token(self.web, problems)
+        if (own := [each for each in problems if each.path == ("web", "wake_token")]) or token is None:
+            raise self._origin.error(own)
+        return WakeAddress(self.web.wake_url, token)
 
 
 def _inherited(defaults: object, own: object) -> object:

@@ -34,6 +34,15 @@ def webhook(text: str) -> str:
     return text
 
 
+def replicas_url(text: str) -> str:
+    """Return the address below which replicas have `/wake`, without that path; raises ValueError."""
+    if "?" in webhook(text):
+        raise ValueError("has a query; write only the address of web.port, such as http://relay:8080")
+    address = httpx.URL(text)
+    path = address.raw_path.decode("ascii").rstrip("/").removesuffix("/wake")
+    return f"{address.scheme}://{address.netloc.decode('ascii')}{path}"
+
+
 def proxy_url(text: str) -> str:
     """Return the URL of a proxy; raises ValueError, which does not quote the text, if it is not valid.
 

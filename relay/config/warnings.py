@@ -114,7 +114,7 @@ def _no_server(settings: Settings) -> Iterator[str]:
         yield "web.admin_token or web.viewer_token is set, but web.port is 0, so there is no dashboard; set web.port"
     if settings.web.endpoints_token and settings.web.port == 0:
         yield "web.endpoints_token is set, but web.port is 0, so there is no API; set web.port"
-    if settings.web.wake_token and settings.web.port == 0:
+    if settings.web.wake_token and settings.web.port == 0 and not settings.web.wake_url:
         yield "web.wake_token is set, but web.port is 0, so no wake request can arrive; set web.port"
     if settings.web.endpoints_token and not settings.endpoints.is_present:
         yield "web.endpoints_token is set, but the section endpoints is missing, so the API refuses all that it opens"

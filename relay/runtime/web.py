@@ -22,7 +22,7 @@ async def served(replica: Replica, series: Series) -> AsyncIterator[None]:
     # A step may run a few statements, but at most one of them takes as long as a statement may.
     stall_s = 2 * database.statement_timeout_s + database.connect_timeout_s
     routes = [*health.routes(health.Health(replica, stall_s=stall_s)), *metrics.routes(lambda: prometheus.text(series))]
-    routes += wake.routes(replica.process.settings.resolved_wake_token(), replica.wake)
+    routes += wake.routes(replica.process.settings.resolved_wake_token(), replica.wake, lambda: replica.stopping)
     async with _dashboard(replica) as pages, server.serve([*routes, *pages], host=web.host, port=web.port):
         event(logging.INFO, "web_started", host=web.host, port=web.port, dashboard=bool(pages))
         yield

@@ -7,11 +7,16 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
+from relay.model.wake import OWN_HEADER, UNKNOWN
 
-def routes(token: str | None, wake: Callable[[str], bool]) -> Sequence[Route]:
+
+def routes(
+    token: str | None, wake: Callable[[str], bool], stopping: Callable[[], bool] = lambda: False
+) -> Sequence[Route]:
     """Returns `POST /wake` and `POST /wake/{database}`; none without a token. They read no body and use no database.
 
     `wake` gets the name, which is empty for a single database. It must return at once, with False for an unknown name.
+    While the replica is `stopping`, it gets only the requests of applications, and must pass them on.
     """
     if token is None:
         return []
@@ -24,8 +29,10 @@ def routes(token: str | None, wake: Callable[[str], bool]) -> Sequence[Route]:
         if scheme.lower() != "bearer" or not hmac.compare_digest(offered.strip().encode(), known):
             text = "send Authorization: Bearer TOKEN, with the value of web.wake_token\n"
             return PlainTextResponse(text, 401, {"WWW-Authenticate": "Bearer"})
+        if OWN_HEADER in request.headers and stopping():
+            return PlainTextResponse("this replica is stopping; ask another\n", 503, {"Connection": "close"})
         if not wake(request.path_params.get("database", "")):
-            text = "no such database: the path is /wake for a single database, and /wake/NAME for one of several\n"
+            text = f"{UNKNOWN}: the path is /wake for a single database, and /wake/NAME for one of several\n"
             return PlainTextResponse(text, 404)
         return PlainTextResponse("", 202)
 

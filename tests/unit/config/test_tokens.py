@@ -7,6 +7,7 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
+from relay.model.wake import WakeAddress
 from tests.unit.config.conftest import Load
 
 ONE, TWO = "0123456789abcdef0123456789", "fedcba98765432109876543210"
@@ -92,3 +93,28 @@ def test_a_wake_token_in_the_file_is_refused_and_not_shown(refused: Callable[...
 def test_a_wake_token_without_a_port_causes_a_warning(loaded: Load) -> None:
     settings = loaded("destinations: {a: {url: 'https://a.example', signed: false}}", RELAY_WEB_WAKE_TOKEN=ONE)
     assert "no wake request can arrive" in warnings(settings)[0]
+
+
+@pytest.mark.parametrize("path", ["", "/", "/wake", "/wake/"])
+def test_the_wake_address_may_end_in_the_path_of_the_request(loaded: Load, path: str) -> None:
+    settings = loaded("", RELAY_WEB_WAKE_TOKEN=ONE, RELAY_WEB_WAKE_URL=f"http://relay:8080/outbox{path}")
+    assert settings.resolved_wake_address() == WakeAddress("http://relay:8080/outbox", ONE)
+    assert ONE not in repr(settings.resolved_wake_address())
+
+
+@pytest.mark.parametrize("url", ["relay:8080", "http://relay/?hunter2", "http://user:hunter2@relay"])
+def test_an_invalid_wake_address_is_refused_and_not_shown(refused: Callable[..., list[str]], url: str) -> None:
+    [line] = refused(f"web: {{wake_url: '{url}', wake_token: {{env: ONE}}}}", ONE=ONE)
+    assert ("web.wake_url: " in line, "hunter2" in line) == (True, False)
+
+
+def test_the_wake_address_needs_the_token(refused: Callable[..., list[str]]) -> None:
+    [line] = refused("web: {wake_url: 'http://relay:8080'}")
+    assert "web.wake_url: needs web.wake_token" in line
+
+
+def test_the_wake_address_needs_no_other_token_and_no_port(loaded: Load) -> None:
+    web = "web: {wake_url: 'http://relay', wake_token: {env: ONE}, endpoints_token: {env: UNSET}}"
+    settings = loaded(f"{web}\ndestinations: {{a: {{url: 'https://a.example', signed: false}}}}", ONE=ONE)
+    assert settings.resolved_wake_address() == WakeAddress("http://relay", ONE)
+    assert [each for each in warnings(settings) if "wake" in each] == []

@@ -79,3 +79,13 @@ async def test_a_wake_request_is_answered_without_its_body(client: httpx.AsyncCl
 
 def test_without_a_token_there_is_no_route() -> None:
     assert wake.routes(None, bool) == []
+
+
+@pytest.mark.parametrize(("headers", "status", "names"), [({}, 202, [""]), ({"Relay-Wake": "1"}, 503, [])])
+async def test_a_stopping_replica_accepts_only_the_requests_of_applications(
+    asked: list[str], headers: dict[str, str], status: int, names: list[str]
+) -> None:
+    routes = wake.routes(TOKEN, lambda name: not asked.append(name), lambda: True)
+    async with server.serve(routes, host="127.0.0.1", port=0) as port, httpx.AsyncClient(trust_env=False) as client:
+        response = await client.post(f"http://127.0.0.1:{port}/wake", headers=BEARER | headers)
+    assert (response.status_code, asked) == (status, names)
