@@ -96,7 +96,7 @@ async def backfill(
         raise RelayError(no_such_destination(new, configured))
     if not (done_s := settings.retention.done_s):
         raise RelayError("retention.done_s is 0: delivered jobs are not kept, so they cannot be copied")
-    async with open_database(settings) as database:
+    async with open_database(settings, changes=True) as database:
         backfiller = Backfiller(database, actor=actor(), tell=remark)
         with stop_on_signal(backfiller.stop):
             ended = await backfiller.run(
@@ -118,7 +118,7 @@ async def backfill(
 
 
 async def _abort(settings: Settings, name: str, *, why: str | None, as_json: bool) -> None:
-    async with open_database(settings) as database:
+    async with open_database(settings, changes=True) as database:
         backfiller = Backfiller(database, actor=actor(), tell=remark)
         state = await backfiller.state(name)
         with stop_on_signal(backfiller.stop):

@@ -86,7 +86,7 @@ async def change_jobs(
     """Calls `method` of `kind` for the selected jobs; returns 5 if some of them were refused or locked."""
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = await one_database(context)
-    async with open_database(settings) as database:
+    async with open_database(settings, changes=not dry_run) as database:
         event = "discarded" if selected.get("discard_reason") else "died" if kind is DeadLetters else "inserted"
         selection, time_range = await announce_range(database, Selection(**selected), event)
         text = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text

@@ -12,6 +12,7 @@ from relay.cli.lists import Found, print_list
 from relay.cli.options import all_of, destination_option, json_option, not_blank
 from relay.cli.runner import async_command, load_settings, stop_on_signal
 from relay.cli.voice import addressed, remark
+from relay.cli.waking import waking
 from relay.config import Settings
 from relay.model.capture import EVENTS, SHAPES, Capture
 from relay.operator.capture import tables
@@ -209,7 +210,8 @@ async def snapshot(
     Example: relay capture snapshot orders --user shop
     Example: relay capture snapshot orders --destination search --user shop
     """
-    async with tables.owned_table((await one_database(context)).database.as_user(user), table) as found:
+    settings = await one_database(context)
+    async with tables.owned_table(settings.database.as_user(user), table) as found, waking(settings, changes=not abort):
         sending, name = Snapshot(found, destination, remark), escaped(found.name)
         if abort:
             aborted = _Aborted(found.name, destination, await sending.abort())

@@ -20,6 +20,7 @@ from relay.operator.check.finding import Finding
 from relay.operator.check.identities import check_identities
 from relay.operator.check.proxy import check_proxy
 from relay.operator.check.several import Survey, coverage
+from relay.operator.check.wake import check_wake
 from relay.operator.fan_out import Missed
 from relay.text.commands import on_database, on_databases
 from relay.text.counts import some_of
@@ -51,6 +52,7 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     found, destinations = check_configuration(settings)
     found += await check_identities(destinations)
     found += await check_proxy(settings)
+    found += await check_wake(settings)
     if covers_all(context, settings):
         code = _print(found, as_json=as_json, keyed=True)
         return await _check_all(context, settings, destinations, schema=schema, as_json=as_json) or code

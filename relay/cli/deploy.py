@@ -77,7 +77,7 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
     several, known = covers_all(context, settings), set[str]()
 
     async def work(own: Settings) -> int:
-        async with open_database(own) as database:
+        async with open_database(own, changes=True) as database:
             registry, unwanted = Destinations(database, actor=actor()), retire
             if several and retire:
                 # A database that joined later may never have had the destination.

@@ -82,7 +82,7 @@ async def pause(
     """
 
     async def work(settings: Settings) -> None:
-        async with open_database(settings) as database:
+        async with open_database(settings, changes=not dry_run) as database:
             registry = Destinations(database, actor=by)
             await registry.refuse_unknown(destination, settings.destinations)
             if dry_run:
@@ -105,21 +105,29 @@ async def resume(
     """Let every replica send to DESTINATION again.
 
     With --now, each replica sends one request within 5 s, even if its circuit breaker is open or the receiver asked for
-    a longer wait. If it succeeds, the replica sends more.
+    a longer wait. If it succeeds, the replica sends more. A database that sleeps must wake first: without web.wake_url,
+    that takes until the next visit.
 
     \b
     Example: relay resume --now billing
     """
 
     async def work(settings: Settings) -> None:
-        async with open_database(settings) as database:
+        async with open_database(settings, changes=not dry_run) as database:
             registry = Destinations(database, actor=by)
             await registry.refuse_unknown(destination, settings.destinations)
             if dry_run:
                 say(escaped((await registry.forecast(destination, "resume", now=now)).sentence))
                 return
+            probes = _probes(settings, asleep=await registry.is_asleep()) if now else ""
             was_paused = await registry.resume(destination, now=now, why=why)
-        probes = "; every replica sends it a request within 5 s" if now else ""
         say(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")
 
     return await work_on_all(context, load_settings(context), work)
+
+
+def _probes(settings: Settings, *, asleep: bool) -> str:
+    if not asleep:
+        return "; every replica sends it a request within 5 s"
+    when = "after the wake request" if settings.web.wake_url else "at the next visit, or after a wake request"
+    return f"; the database sleeps, so a replica sends it a request {when}"

@@ -37,7 +37,7 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     \b
     Example: relay advance-ids --why "restored the backup of last night"
     """
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await one_database(context), changes=True) as database:
         advanced = await ids.advance_ids(database, past=past, actor=actor(), why=why)
     sentence = f"new jobs get ids above {advanced.to_id}; the sequence was at {advanced.from_id}"
     click.echo(output.as_json(advanced) if as_json else sentence)

@@ -198,7 +198,7 @@ async def cancel(
         return await change_jobs(
             context, WaitingJobs, WaitingJobs.cancel, dry_run=dry_run, by=by, why=why, as_json=as_json, **options
         )
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await one_database(context), changes=not dry_run) as database:
         cancelled = await Jobs(database, actor=by).cancel(job_id, why, dry_run=dry_run)
     text = f"is {cancelled.was}, and would be cancelled" if dry_run else f"cancelled; it was {cancelled.was}"
     click.echo(output.as_json(cancelled) if as_json else f"job {job_id} {text}")

@@ -77,7 +77,7 @@ async def _start(
         raise click.UsageError("pass --destination: its delivered jobs are sent again")
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = await one_database(context)
-    async with open_database(settings) as database:
+    async with open_database(settings, changes=not dry_run) as database:
         selection, time_range = await announce_range(database, Selection(**selected), "delivered")
         replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
         plan = await replays.plan(selection)
@@ -138,7 +138,7 @@ async def stop(
     \b
     Example: relay replay stop 3
     """
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await one_database(context), changes=not dry_run) as database:
         stopped = await Replays(database, actor=by).stop(replay_id, why=why, dry_run=dry_run)
     text = stopped.if_stopped if dry_run else replay_text(stopped)
     click.echo(output.as_json(stopped) if as_json else text)

@@ -39,7 +39,7 @@ async def route(
     """
     routed, stop = Routed(dry_run), asyncio.Event()
     text = output.as_json if as_json else output.routed_text
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await one_database(context), changes=not dry_run) as database:
         with stop_on_signal(stop), report_on_error(lambda: text(routed)):
             await route_unrouted(database, routed, actor=by, topic=topic, why=why, stop=stop)
     click.echo(text(routed))

@@ -17,6 +17,7 @@ import click
 
 from relay.cli import event_loop
 from relay.cli.voice import about, remark
+from relay.cli.waking import waking
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
@@ -150,8 +151,8 @@ def load_settings(context: click.Context) -> Settings:
 
 
 @contextlib.asynccontextmanager
-async def open_database(settings: Settings) -> AsyncIterator[Database]:
-    """Opens up to two connections for one command.
+async def open_database(settings: Settings, *, changes: bool = False) -> AsyncIterator[Database]:
+    """Opens up to two connections for one command. If that `changes` what replicas should do, it wakes the database.
 
     Raises DatabaseUnavailableError at once, with the reason, where a pool would keep retrying; and SchemaError if
     this version cannot use the schema.
@@ -159,7 +160,7 @@ async def open_database(settings: Settings) -> AsyncIterator[Database]:
     comparison = await migrate.compare(settings.database.current_dsn())
     if not comparison.usable:
         raise SchemaError(comparison.sentence)
-    async with Database(
+    database = Database(
         settings.database.current_dsn,
         name="relay admin",
         pool_size=2,
@@ -167,7 +168,8 @@ async def open_database(settings: Settings) -> AsyncIterator[Database]:
         connect_timeout_s=settings.database.connect_timeout_s,
         statement_timeout_s=settings.database.statement_timeout_s,
         on_event_lost=remark,
-    ) as database:
+    )
+    async with waking(settings, changes=changes), database:
         yield database
 
 

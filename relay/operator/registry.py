@@ -234,6 +234,11 @@ class Destinations:
         """Returns a snapshot of the outbox."""
         return await status(self._database, len(await self.registered()))
 
+    async def is_asleep(self) -> bool:
+        """Whether replicas only visit the database."""
+        replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
+        return asleep(visits, replicas) is not None
+
     async def served(self) -> set[str] | None:
         """Returns the destinations that a live or visiting replica has, or None if there is no such replica."""
         replicas, visits, conditions = await self._database.transact(

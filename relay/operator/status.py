@@ -229,7 +229,7 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
         effects.append("the new pause would set its own reason and end" if paused_why else waits)
     if verb == "resume" and paused_why:
         reason = None if now else obstacle(found.condition if found else None)
-        when = " at the next visit" if status.asleep else ""
+        when = " at the next visit or wake request" if status.asleep else ""
         effects.append(f"{jobs} could start" + (f", but {reason}" if reason else when))
     if now:
         woken = ", if the database were awake" if status.asleep else ""

@@ -70,7 +70,7 @@ async def rekey(context: click.Context, *, dry_run: bool, by: str, why: str | No
     policy = policy_of(settings)
 
     async def work(own: Settings) -> int:
-        async with open_database(own) as database:
+        async with open_database(own, changes=not dry_run) as database:
             done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run)
         return _report_rekey(done, dry_run=dry_run, as_json=as_json)
 

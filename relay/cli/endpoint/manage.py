@@ -228,7 +228,7 @@ async def erase_tenant(
     Example: relay endpoint erase-tenant acme --why "the account was closed"
     """
     require_confirmation(dry_run=dry_run, yes=yes)
-    async with of_tenant(context, tenant, by, why) as scope:
+    async with of_tenant(context, tenant, by, why, dry_run=dry_run) as scope:
         if not (dry_run or yes):
             click.echo(text.erased_text(await _erase_all(scope, dry_run=True), dry_run=True), err=True)
             click.confirm(f"Erase {escaped(tenant)}?", abort=True, err=True)

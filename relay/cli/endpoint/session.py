@@ -48,27 +48,29 @@ def policy_of(settings: Settings, *, needs_keys: bool = True) -> EndpointPolicy:
 
 
 @contextlib.asynccontextmanager
-async def opened(context: click.Context, *, needs_keys: bool = True) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
+async def opened(
+    context: click.Context, *, changes: bool, needs_keys: bool = True
+) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
     """Opens the database. Raises like `policy_of`."""
     settings = await one_database(context)
     policy = policy_of(settings, needs_keys=needs_keys)
-    async with open_database(settings) as database:
+    async with open_database(settings, changes=changes) as database:
         yield database, policy
 
 
 @contextlib.asynccontextmanager
 async def of_tenant(
-    context: click.Context, tenant: str, by: str | None = None, why: str | None = None
+    context: click.Context, tenant: str, by: str, why: str | None, *, dry_run: bool = False
 ) -> AsyncIterator[Scope]:
-    """Opens the database for one tenant."""
-    async with opened(context) as (database, policy):
-        yield Scope(database, policy, tenant, by or actor(), why)
+    """Opens the database for a change of one tenant."""
+    async with opened(context, changes=not dry_run) as (database, policy):
+        yield Scope(database, policy, tenant, by, why)
 
 
 @contextlib.asynccontextmanager
 async def of_endpoint(
     context: click.Context, name: str, by: str | None = None, why: str | None = None, *, needs_keys: bool = True
 ) -> AsyncIterator[Scope]:
-    """Opens the database for the tenant that owns an endpoint. Raises NotFoundError."""
-    async with opened(context, needs_keys=needs_keys) as (database, policy):
+    """Opens the database for the tenant that owns an endpoint; only a change has `by`. Raises NotFoundError."""
+    async with opened(context, changes=by is not None, needs_keys=needs_keys) as (database, policy):
         yield Scope(database, policy, await tenant_of(database, name), by or actor(), why)

@@ -61,6 +61,13 @@ def _sleep(settings: Settings) -> Iterator[Finding]:
             "request (docs/deploy/sleeping-databases.md)"
         )
         yield Finding("sleep", "warning", sentence)
+    elif settings.database.sleeps and settings.web.wake_url is None:
+        sentence = (
+            "database.sleep_after_s is set without web.wake_url, so the jobs of a stopping replica, of a command and "
+            f"of `relay portal` wait for the next visit, up to {duration(settings.database.visit_s)}: set it to the "
+            "address of the replicas (docs/produce/waking.md)"
+        )
+        yield Finding("sleep", "warning", sentence)
 
 
 def _notes(each: Destination) -> Iterator[Finding]:

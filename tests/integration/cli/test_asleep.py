@@ -79,6 +79,14 @@ async def test_a_resumption_would_take_effect_at_the_next_visit(relay: Relay, co
     assert "1 due job could start at the next visit" in (await relay("resume", "billing", "--dry-run")).out
 
 
+async def test_resume_now_promises_no_time_while_the_database_sleeps(relay: Relay, connection: Connection):
+    await connection.execute(VISIT, [0])
+    assert (await relay("resume", "billing", "--now")).out == (
+        "billing was not paused; the database sleeps, so a replica sends it a request at the next visit, or after a "
+        "wake request\n"
+    )
+
+
 async def test_among_several_databases_sleep_is_no_trouble(shards: Shards, dsns: dict[str, str], insert: Insert):
     shards.configure(dsns)
     await shards("sync")
@@ -98,7 +106,7 @@ async def test_among_several_databases_sleep_is_no_trouble(shards: Shards, dsns:
     assert (await shards("status", "--json")).lines[1]["troubles"] == ["jobs are late"]
 
 
-async def test_check_warns_of_sleep_without_a_wake_token(relay: Relay, configured: Path):
+async def test_check_warns_of_sleep_without_a_wake_token_or_address(relay: Relay, configured: Path):
     assert found(await relay("check", "--json"), "sleep") == []
     configure(configured, more="database: {sleep_after_s: 60}\n")
     result = await relay("check", "--json")
@@ -106,7 +114,8 @@ async def test_check_warns_of_sleep_without_a_wake_token(relay: Relay, configure
     assert (result.code, level, "without web.wake_token" in sentence) == (0, "warning", True)
     configure(configured, more="database: {sleep_after_s: 60}\nweb: {wake_token: {env: WAKE}}\n")
     result = await relay("check", "--json", WAKE="hunter2-" + "0123456789abcdef" * 2)
-    assert (result.code, found(result, "sleep")) == (0, [])
+    [(level, sentence)] = found(result, "sleep")
+    assert (result.code, level, "without web.wake_url" in sentence) == (0, "warning", True)
 
 
 async def test_check_counts_the_connections_of_awake_databases_and_visits(shards: Shards, dsns: dict[str, str]):

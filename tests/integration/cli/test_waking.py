@@ -1,0 +1,152 @@
+"""With `web.wake_url`, a command that changes a database sends a wake request for it."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+from aiohttp import web
+
+from relay.web import server, wake
+from tests.integration.cli.conftest import DEAD, DONE, SECRETS, Insert, Relay
+from tests.integration.cli.shards import Shards, _second, dsns, shards
+from tests.integration.cli.test_asleep import found
+from tests.integration.cli.test_capture import RESET
+from tests.integration.cli.test_capture_snapshot import DELIVER, SNAPSHOT, fill
+from tests.integration.schema.captured import Shop, shop, shop_dsn
+from tests.support.cases import long_except
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver, status
+
+__all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
+
+# `run_relay` fails if a command prints it.
+TOKEN = "hunter2-the-token-that-only-wakes"
+CHANGES = [
+    "dead redrive --all --yes",
+    "dead discard --all --yes --why test",
+    "job retry --destination billing --yes",
+    "job cancel {waiting} --why test",
+    "pause billing --for 1h",
+    "resume billing --now",
+    "replay --destination billing --yes",
+    "route",
+]
+
+
+def sending_to(url: str, token: str = TOKEN) -> dict[str, str]:
+    return {"RELAY_WEB_WAKE_URL": url, "RELAY_WEB_WAKE_TOKEN": token}
+
+
+@pytest.fixture
+async def replicas() -> AsyncIterator[Receiver]:
+    async with Receiver(status(202)) as receiver:
+        yield receiver
+
+
+@pytest.mark.parametrize("command", long_except(CHANGES, "dead redrive --all --yes", "resume billing --now"))
+async def test_a_change_sends_the_request_and_its_dry_run_does_not(
+    relay: Relay, insert: Insert, replicas: Receiver, command: str
+):
+    await relay("sync")
+    await insert("billing", "dead", **DEAD)
+    await insert(**DONE | {"finished_at": "now() - interval '1 min'"})
+    arguments, variables = command.format(waiting=await insert()).split(), sending_to(replicas.url(""))
+    assert ((await relay(*arguments, "--dry-run", **variables)).code, replicas.arrivals) == (0, [])
+    assert (await relay(*arguments, **variables)).code == 0
+    sent = {(each.method, each.path, each.headers["Authorization"]) for each in replicas.arrivals}
+    assert sent == {("POST", "/wake", f"Bearer {TOKEN}")}
+
+
+async def test_a_command_that_reads_sends_none(relay: Relay, replicas: Receiver):
+    assert ((await relay("dead", "list", **sending_to(replicas.url("")))).code, replicas.arrivals) == (0, [])
+
+
+async def test_each_of_several_databases_gets_its_request(shards: Shards, dsns: dict[str, str], replicas: Receiver):
+    shards.configure(dsns)
+    shards.variables |= sending_to(replicas.url(""))
+    assert (await shards("sync")).code == 0
+    assert {each.path for each in replicas.arrivals} == {f"/wake/{name}" for name in dsns}
+
+
+async def test_a_change_of_an_endpoint_sends_the_request_and_showing_it_does_not(
+    shards: Shards, dsns: dict[str, str], replicas: Receiver
+):
+    shards.configure_endpoints({"north": dsns["north"]})
+    await shards("migrate")
+    await shards("sync")
+    added = await shards("endpoint", "add", "acme", "http://127.0.0.1:9/", "--json", "--database", "north")
+    shards.variables |= sending_to(replicas.url(""))
+    for verb, paths in (("show", set()), ("pause", {"/wake/north"})):
+        assert (await shards("endpoint", verb, added.json["endpoint"]["name"], "--database", "north")).code == 0
+        assert {each.path for each in replicas.arrivals} == paths
+
+
+async def test_a_snapshot_wakes_the_database_while_it_waits_for_deliveries(
+    run_relay: Relay, shop: Shop, replicas: Receiver
+):
+    async def deliver(_arrival):
+        await asyncio.to_thread(shop.admin.execute, DELIVER)
+        return web.Response(status=202)
+
+    shop.admin.execute(RESET)
+    fill(shop, 2)
+    replicas.answer = deliver
+    variables = {"RELAY_DATABASE_DSN": shop.dsn, **SECRETS, **sending_to(replicas.url(""))}
+    done = await run_relay(*SNAPSHOT, "--backlog", "1", **variables)
+    assert (done.code, len(shop.payloads())) == (0, 2)
+
+
+async def _redirect(arrival):
+    return web.Response(status=307, headers={"Location": "/elsewhere"}, text=arrival.headers["Authorization"])
+
+
+async def _silent(_arrival):
+    await asyncio.Event().wait()
+
+
+FAILURES = {
+    "answered 307": _redirect,
+    "answered 401": status(401),
+    "all are stopping": status(503),
+    "within 2 s": _silent,
+}
+
+
+@pytest.mark.parametrize("why", long_except(FAILURES, "answered 307"))
+async def test_a_failed_request_is_one_remark_without_the_token_and_changes_no_exit_code(
+    shards: Shards, dsns: dict[str, str], replicas: Receiver, why: str
+):
+    replicas.answer = FAILURES[why]
+    shards.configure(dsns)
+    shards.variables |= sending_to(replicas.url(""))
+    done = await shards("pause", "billing")
+    [remark] = done.err.splitlines()
+    assert (done.code, "the wake request failed" in remark, why in remark) == (0, True, True)
+    assert "/elsewhere" not in {each.path for each in replicas.arrivals}
+
+
+async def test_a_token_that_cannot_be_used_does_not_prevent_the_change(relay: Relay, replicas: Receiver):
+    done = await relay("pause", "billing", **sending_to(replicas.url(""), "short"))
+    assert (done.code, "expected at least 20" in done.err, replicas.arrivals) == (0, True, [])
+
+
+async def test_the_request_of_a_command_uses_no_proxy(relay: Relay, replicas: Receiver):
+    async with Receiver() as proxy:
+        proxies = dict.fromkeys(("http_proxy", "HTTP_PROXY", "ALL_PROXY"), proxy.url(""))
+        await relay("pause", "billing", **sending_to(replicas.url("")), **proxies)
+    assert (proxy.arrivals, bool(replicas.arrivals)) == ([], True)
+
+
+@pytest.mark.parametrize(
+    ("token", "level", "says"), [(TOKEN, "ok", "accepts"), (f"{TOKEN}s", "warning", "another web.wake_token")]
+)
+async def test_check_tries_the_address_and_the_token(relay: Relay, token: str, level: str, says: str):
+    async with server.serve(wake.routes(TOKEN, lambda name: not name), host="127.0.0.1", port=0) as port:
+        result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{port}", token))
+    [(found_level, sentence)] = found(result, "wake")
+    assert (result.code, found_level, says in sentence) == (0, level, True)
+
+
+async def test_check_only_warns_if_no_replica_listens(relay: Relay):
+    result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{free_port()}"))
+    assert (result.code, [level for level, _ in found(result, "wake")]) == (0, ["warning"])
