@@ -18,6 +18,7 @@ from relay.errors import ConfigError, RelayError
 from relay.operator.databases import Directory
 from relay.operator.pools import Pools
 from relay.operator.portal import forget_sessions
+from relay.runtime.handover import Handover
 from relay.runtime.list_faults import ListFaults
 from relay.runtime.startup import log_token_faults, open_pool, usable_schema
 from relay.telemetry import event
@@ -44,11 +45,15 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    async with (
-        _running(_follow(directory, settings.databases.listed.every_s)),
-        served(settings, directory, host=host or settings.portal.host, port=port),
-    ):
-        await stop.wait()
+    handover = Handover(settings)
+    try:
+        async with (
+            _running(_follow(directory, settings.databases.listed.every_s)),
+            served(settings, directory, host=host or settings.portal.host, port=port, wake=handover.pass_on),
+        ):
+            await stop.wait()
+    finally:
+        await handover.close()
 
 
 @contextlib.asynccontextmanager

@@ -115,6 +115,9 @@ class Site:
         await self.asleep()
         return replica
 
+    def address(self, replica: str = "one") -> str:
+        return f"http://127.0.0.1:{self._ports[replica]}"
+
     async def get(self, path: str, replica: str = "one") -> httpx.Response:
         return await self._client.get(f"http://127.0.0.1:{self._ports[replica]}{path}")
 

@@ -1,0 +1,43 @@
+"""Commands and `relay portal` wake a database through `web.wake_url`. No regular visit helps."""
+
+import re
+
+from tests.integration.portal.customers import BASE, ORIGIN, customer_of
+from tests.support.configuration import SINGLE
+from tests.support.ports import free_port
+from tests.support.web import client, origin_of
+from tests.system.sleep.sleepers import eventually
+
+API_TOKEN = "endpoints-token-0123456789"
+
+
+async def test_a_redrive_from_the_shell_wakes_the_database(site, single):
+    await site.configure(single)
+    job = await site.insert(SINGLE, failures=1, max_attempts=1)
+    replica = await site.start()
+    await replica.event("job_dead")
+    await site.asleep()
+    site.installation.environment["RELAY_WEB_WAKE_URL"] = site.address()
+    await site.command(SINGLE, "dead", "redrive", "--all", "--yes")
+    await job.delivered()
+
+
+async def test_a_resend_in_the_portal_wakes_the_database(site, several):
+    site.installation.environment["RELAY_WEB_ENDPOINTS_TOKEN"] = API_TOKEN
+    await site.configure(several("north"), portal={"url": ORIGIN + BASE})
+    await site.command("north", "endpoint", "add", "acme", site.receiver.url())
+    job = await site.insert("north", tenant="acme")
+    await site.start()
+    await job.delivered()
+    site.installation.environment["RELAY_WEB_WAKE_URL"] = site.address()
+    port = free_port()
+    portal = await site.installation.spawn("portal", ["portal", "--port", str(port)])
+    await portal.event("portal_started")
+    async with client(site.address(), Authorization=f"Bearer {API_TOKEN}") as api, client(origin_of(port)) as browser:
+        link = await api.post("/admin/api/v1/databases/north/tenants/acme/portal/link", json={})
+        customer = await customer_of(browser, link.json()["url"])
+        await site.asleep()
+        [event] = set(re.findall(r'(/events/[\w-]+)"', (await customer.get("/events")).text))
+        assert (await customer.post(f"{event}/resend")).is_redirect
+    await eventually(lambda: len(job.accepted) == 2, "the job is sent again")
+    assert (await portal.stop(), portal.logged("wake_failed")) == (0, [])

@@ -1,0 +1,81 @@
+"""Wake requests that are sent in the background, to a real server."""
+
+import asyncio
+
+import pytest
+
+from relay.config import load
+from relay.http.wake import AT_ONCE
+from relay.runtime.handover import Handover
+from tests.support.receiver import Receiver, receiving, status
+
+TOKEN = "the-token-that-only-wakes"
+
+
+def handover_to(url: str) -> Handover:
+    variables = {"RELAY_DATABASE_DSN": "dbname=unused", "RELAY_WEB_WAKE_TOKEN": TOKEN, "RELAY_WEB_WAKE_URL": url}
+    return Handover(load(environ=variables))
+
+
+def warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [each.fields["why"] for each in caplog.records if each.msg == "wake_failed"]
+
+
+async def silent(_arrival):
+    await asyncio.Event().wait()
+
+
+async def test_without_an_address_nothing_is_started() -> None:
+    handover, before = handover_to(""), asyncio.all_tasks()
+    handover.pass_on("north")
+    assert asyncio.all_tasks() == before
+    await handover.close()
+
+
+async def test_calls_merge_until_their_request_begins() -> None:
+    async with Receiver(status(202)) as replica:
+        handover = handover_to(replica.url(""))
+        for name in ("north", "", "north"):
+            handover.pass_on(name)
+        await replica.wait_arrived(2)
+        handover.pass_on("north")
+        await replica.wait_for(3)
+        await handover.close()
+    assert sorted(each.path for each in replica.arrivals) == ["/wake", "/wake/north", "/wake/north"]
+    assert {each.headers["Authorization"] for each in replica.arrivals} == {f"Bearer {TOKEN}"}
+
+
+async def test_a_refused_request_is_repeated_on_a_new_connection() -> None:
+    accepted = asyncio.Event()
+
+    async def balance(connection):
+        while await connection.request():
+            if connection.number == 3:
+                accepted.set()
+            await connection.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % (202 if accepted.is_set() else 503))
+
+    async with receiving(balance) as balancer, asyncio.timeout(30):
+        handover = handover_to(balancer.url(""))
+        handover.pass_on("north")
+        await accepted.wait()
+        await handover.close()
+
+
+async def test_closing_gives_up_the_requests_to_a_silent_address(caplog: pytest.LogCaptureFixture) -> None:
+    async with Receiver(silent) as replica:
+        handover = handover_to(replica.url(""))
+        for number in range(100):
+            handover.pass_on(f"db{number}")
+        await handover.close()
+    assert len(replica.arrivals) <= AT_ONCE
+    assert warnings(caplog) == ["the process stops, and has given up the requests for 100 of its databases"]
+
+
+async def test_many_failures_are_one_warning(caplog: pytest.LogCaptureFixture) -> None:
+    async with Receiver(status(401)) as replica:
+        handover = handover_to(replica.url(""))
+        for number in range(2 * AT_ONCE):
+            handover.pass_on(f"db{number}")
+        await replica.wait_for(2 * AT_ONCE)
+        await handover.close()
+    assert warnings(caplog) == [f"{replica.url('')} answered 401: the replica has another web.wake_token"]
