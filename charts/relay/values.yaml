@@ -296,7 +296,7 @@ autoscaling:
     key: dsn
 
 networkPolicy:
-  # -- Whether a NetworkPolicy restricts traffic. Allowed out: DNS, the database, receivers, endpoints. Allowed in: `web.port`.
+  # -- Whether a NetworkPolicy restricts traffic. Allowed out: DNS, the database, receivers, endpoints, wake requests. Allowed in: `web.port`.
   enabled: false
   # -- Who may connect to `web.port`, as in a policy's `from`. Include the applications that send wake requests. Empty: every pod in the cluster.
   from: []

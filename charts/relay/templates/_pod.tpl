@@ -1,4 +1,4 @@
-{{- /* A container: dict "root" $ "name" NAME "args" [VERB]; "owner" true connects it as the schema's owner, and "command" replaces `relay`. */ -}}
+{{- /* A container: dict "root" $ "name" NAME "args" [VERB]; "owner" true connects it as the schema's owner, "command" replaces `relay`, and "wakes" true gives it the address of wake requests. */ -}}
 {{- define "relay.container" -}}
 {{- $values := .root.Values -}}
 name: {{ .name }}
@@ -15,6 +15,10 @@ env:
     value: {{ $values.web.host | quote }}
   - name: RELAY_WEB_PORT
     value: {{ $values.web.port | int | quote }}
+  {{- with and .wakes (include "relay.wakeUrl" .root) }}
+  - name: RELAY_WEB_WAKE_URL
+    value: {{ . | quote }}
+  {{- end }}
   {{- if and .owner $values.migrate.existingSecret }}
   - name: RELAY_DATABASE_DSN
     valueFrom:

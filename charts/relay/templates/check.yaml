@@ -2,7 +2,7 @@
 `helm test --logs` names no container, so each test has a pod of its own. Helm 3 reads the logs after it has applied
 the deletion policy, so a pod stays until the next test.
 */}}
-{{- $tests := list (dict "root" $ "name" "check" "args" (list "check")) }}
+{{- $tests := list (dict "root" $ "name" "check" "wakes" true "args" (list "check")) }}
 {{- with (.Values.test).destination }}
 {{- $arguments := list "-c" ($.Files.Get "files/deliver.py") . }}
 {{- with $.Values.test.database }}{{ $arguments = append $arguments . }}{{ end }}

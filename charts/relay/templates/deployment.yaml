@@ -42,7 +42,7 @@ spec:
       initContainers: {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
-        - {{ include "relay.container" (dict "root" $ "name" "relay" "args" (list "run")) | indent 10 | trim }}
+        - {{ include "relay.container" (dict "root" $ "name" "relay" "wakes" true "args" (list "run")) | indent 10 | trim }}
           ports:
             - name: web
               containerPort: {{ .Values.web.port | int }}

@@ -117,7 +117,22 @@ spec:
     - ports:
         - port: {{ $.Values.web.port | int }}
       from: {{- .from | default (list (dict "namespaceSelector" dict)) | toYaml | nindent 8 }}
+    {{- if and .from (include "relay.wakes" $) }}
+    - ports:
+        - port: {{ $.Values.web.port | int }}
+      from:
+        - podSelector:
+            matchLabels: {{- include "relay.selector" $ | nindent 14 }}
+    {{- end }}
   egress: {{- include "relay.egress" $ }}
+    {{- if include "relay.wakes" $ }}
+    # Wake requests. A policy sees the pod's port, and not the Service's.
+    - ports:
+        - port: {{ $.Values.web.port | int }}
+      to:
+        - podSelector:
+            matchLabels: {{- include "relay.replicaSelector" $ | nindent 14 }}
+    {{- end }}
 {{- if and .tokenSources (or $.Values.migrate.enabled $.Values.sync.enabled) }}
 ---
 # The hooks of an upgrade run under the previous release's policy, which may not know the token source. Policies add up.

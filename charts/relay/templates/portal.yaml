@@ -14,6 +14,9 @@
 {{- /* These pods face the internet, so they mount neither the secrets of destinations nor the dashboard's tokens. */}}
 {{- $own := dict "config" (pick $config "database" "endpoints" "log" "portal" "replica" "defaults") "destinations" dict "resources" $portal.resources }}
 {{- $_ := set $own.config "defaults" (pick (default dict $config.defaults) "deadline_s") }}
+{{- if or (include "relay.wakeUrl" .) ($config.web).wake_url }}
+{{- $_ := set $own.config "web" (pick $config.web "wake_token" "wake_url") }}
+{{- end }}
 {{- $values := omit .Values "config" "destinations" "resources" }}
 {{- range $key, $value := $own }}{{ $_ := set $values $key $value }}{{ end }}
 {{- $root := dict "Values" $values "Chart" .Chart "Release" .Release }}
@@ -52,7 +55,7 @@ spec:
       {{- end }}
       containers:
         {{- $arguments := list "portal" "--host" .Values.web.host "--port" ($portal.port | int | toString) }}
-        - {{ include "relay.container" (dict "root" $root "name" "portal" "args" $arguments) | indent 10 | trim }}
+        - {{ include "relay.container" (dict "root" $root "name" "portal" "wakes" true "args" $arguments) | indent 10 | trim }}
           ports:
             - name: portal
               containerPort: {{ $portal.port | int }}

@@ -12,12 +12,16 @@ import yaml
 
 from tests.release.chart.configuration import settings_of
 from tests.release.chart.helm import CHART, Engine, Helm4
+from tests.release.chart.matrix import MATRIX
 from tests.release.chart.pod import one, specs
 from tests.release.chart.test_configuration import CONTENT
+from tests.support.configuration import merged
 from tests.support.pages import snippet
 from tests.support.receiver import Receiver, status
 
 VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values sleep"))
+WITH_PORTAL = MATRIX["portal"] | {"config": merged(MATRIX["portal"]["config"], VALUES["config"])}
+OWN_ADDRESS = {"config": merged(WITH_PORTAL["config"], {"web": {"wake_url": "https://own.example"}})}
 TOKEN = "a-token-that-wakes-and-opens-nothing-else"
 
 
@@ -26,11 +30,48 @@ def test_the_replicas_get_the_wake_token_from_its_secret(tmp_path: Path) -> None
     assert (settings.database.sleep_after_s, settings.web.wake_token.text()) == (60, TOKEN)
 
 
+@pytest.mark.parametrize("owner", ["Deployment relay", "Deployment relay-portal", "Pod relay-check"])
+def test_the_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Path, owner: str) -> None:
+    rendered = engine.render(WITH_PORTAL)
+    address = settings_of(rendered, owner, tmp_path, CONTENT | {"relay-wake": TOKEN}).resolved_wake_address()
+    namespace = one(rendered, "Service", "relay")["metadata"]["namespace"]
+    assert (address.url, address.token) == (f"http://relay.{namespace}.svc:8080", TOKEN)
+
+
+@pytest.mark.parametrize(
+    ("changed", "owner", "url"),
+    [
+        (OWN_ADDRESS, "Deployment relay-portal", "https://own.example"),
+        ({"service": {"enabled": False}}, "Deployment relay", None),
+        ({"image": {"tag": "1.2.2"}}, "Deployment relay", None),
+        ({}, "Job relay-sync", None),
+    ],
+    ids=["an address in the values", "no Service", "an image without the setting", "a hook before the Service"],
+)
+def test_the_chart_sets_no_address_that_is_unwanted(tmp_path: Path, changed: dict, owner: str, url: str | None) -> None:
+    assert settings_of(Helm4().render(WITH_PORTAL | changed), owner, tmp_path, CONTENT).web.wake_url == url
+
+
+def test_the_portal_gets_the_wake_token_and_no_other() -> None:
+    volumes = specs(Helm4().render(WITH_PORTAL))["Deployment relay-portal"]["volumes"]
+    sources = [source for each in volumes for source in each.get("projected", {}).get("sources", [])]
+    secrets = {source["secret"]["name"] for source in sources if "secret" in source}
+    assert secrets == {"relay-database", "relay-keys", "relay-wake"}
+
+
+def test_the_policy_lets_the_pods_of_the_release_reach_the_replicas(engine: Engine) -> None:
+    rendered = engine.render(VALUES | {"service": {"port": 80}})
+    policy, ports = one(rendered, "NetworkPolicy")["spec"], [{"port": 8080}]
+    replicas = {"matchLabels": one(rendered, "Service")["spec"]["selector"]}
+    assert {"ports": ports, "to": [{"podSelector": replicas}]} in policy["egress"]
+    assert {"ports": ports, "from": [{"podSelector": policy["podSelector"]}]} in policy["ingress"]
+
+
 def test_the_application_may_connect_to_the_port_behind_the_service(engine: Engine) -> None:
     rendered = engine.render(VALUES)
     [exposed] = one(rendered, "Service")["spec"]["ports"]
     [port] = specs(rendered)["Deployment relay"]["containers"][0]["ports"]
-    [rule] = one(rendered, "NetworkPolicy")["spec"]["ingress"]
+    rule, _ = one(rendered, "NetworkPolicy")["spec"]["ingress"]
     assert (exposed["port"], exposed["targetPort"]) == (8080, port["name"])
     assert rule == {"ports": [{"port": port["containerPort"]}], "from": VALUES["networkPolicy"]["from"]}
 
