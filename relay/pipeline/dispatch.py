@@ -298,7 +298,7 @@ class Dispatcher:
 
     def _next(self, queue: DestinationQueue, now_s: float) -> Job | None:
         """Takes a slot for the next waiting job and returns the job, or None if none can start."""
-        while (job := queue.pop_startable(now_s)) is not None:
+        while queue.waiting and (job := queue.pop_startable(now_s)) is not None:
             if discard := expiry(job, queue.destination, now_s):
                 self._discard(queue, job, discard)
             # The lease has to cover the attempt and its settle. The configuration is checked for the same margin.
@@ -328,7 +328,7 @@ class Dispatcher:
             now_s = time.monotonic()
             self._finish(queue, job, result, now_s)
             del result  # it would keep the payload in memory during the next request
-            while (job := queue.pop_surplus(now_s)) is not None:
+            while queue.waiting and (job := queue.pop_surplus(now_s)) is not None:
                 self._release(queue, job)
             job = self._next(queue, now_s)
             if not queue.flow.is_full:

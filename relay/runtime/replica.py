@@ -14,6 +14,7 @@ from relay.database.schema.problems import refuse_problems
 from relay.model.destination import Destination
 from relay.model.loop import LoopName
 from relay.model.sleep import Rest
+from relay.runtime.handover import Handover
 from relay.runtime.loop import Loop
 from relay.runtime.outbox.registry import report_differences
 from relay.runtime.process import Process
@@ -31,8 +32,9 @@ class Replica:
 
     def __init__(self, process: Process) -> None:
         self.process = process
+        self.handover = Handover(process.settings)
         self._several = process.settings.databases.is_present
-        self._databases = ServedDatabases(process, self._terms, on_stopped=lambda _name: None)
+        self._databases = ServedDatabases(process, self._terms, on_stopped=self.handover.pass_on)
         self._single: ServedDatabase | None = None if self._several else self._databases.by_name[""]
         #: Whether the configuration on disk was refused. The previous one then stays in use.
         self.outdated = False
@@ -104,10 +106,14 @@ class Replica:
         self.process.loops.wake(LoopName.DATABASES)
 
     def wake(self, name: str) -> bool:
-        """Looks for the jobs of a database at once. Returns whether the name is known."""
-        if served := self._databases.by_name.get(name):
+        """Looks for the jobs of a database at once, or has another replica do so. Returns whether the name is known."""
+        if (served := self._databases.by_name.get(name)) is None:
+            return False
+        if self.stopping:
+            self.handover.pass_on(name)
+        else:
             served.wake()
-        return served is not None
+        return True
 
     # What the health probes, the metrics and the dashboard read
 

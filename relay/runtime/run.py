@@ -76,6 +76,8 @@ async def _run(settings: Settings, watchdog: Watchdog) -> None:
             reload_on_change(replica, Configuration(settings, destinations))
             await replica.run(on_started)
             await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
+    # After the web server, whose last requests are passed on too.
+    await replica.handover.close()
     event(logging.INFO, "replica_stopped", replica=process.locked_by)
 
 

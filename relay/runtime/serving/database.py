@@ -201,9 +201,9 @@ class ServedDatabase:
         schema = judge(list(await database.fetch("migrations", {})), known_migrations())
         refuse_unusable(schema, self.name)
         answer = await self._visitor.look(database, waking=True)
-        if await self._has_right_name(answer.identity) and self.machine.should_wake(
-            time.monotonic(), self._work(answer)
-        ):
+        if not await self._has_right_name(answer.identity):
+            return
+        if self.machine.should_wake(time.monotonic(), self._work(answer)):
             stack.callback(self._twins.release, self.name)
             if await self._has_room(database, self._twins.identities.use(self.name)):
                 self.outbox = await self._build(stack, database, schema, answer)
