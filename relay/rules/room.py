@@ -23,8 +23,13 @@ def lack_of(room: Room, *, databases: int, each: int, reserve: int | None, sleep
     free = room.allowed - (room.used - room.own) - max(room.own, databases * each)
     if free >= reserve:
         return None
-    remedy = "lower database.max_awake" if sleeps else "set database.sleep_after_s"
     return (
-        f"its server would have {max(0, free)} free connections, and database.connection_reserve keeps {reserve} for "
-        f"applications: {remedy}, raise max_connections from {room.most}, or run fewer replicas"
+        f"its server would have {max(0, free)} of {room.most} connections free, and database.connection_reserve keeps "
+        f"{reserve} for applications: {remedy(sleeps=sleeps)}"
     )
+
+
+def remedy(*, sleeps: bool) -> str:
+    """Returns what makes room."""
+    fewer = "lower database.max_awake" if sleeps else "set database.sleep_after_s"
+    return f"{fewer}, raise max_connections, or run fewer replicas"

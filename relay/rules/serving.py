@@ -127,7 +127,7 @@ class Serving:
         if refusal is not None and not (in_grace and may_be_starting):
             self.refusal = refusal
         longest_s = _SHORT_PAUSE_S if in_grace else _LONG_PAUSE_S if self.sleeps else _USUAL_PAUSE_S
-        if refusal == "no_room":
+        if refusal == "no_room" and not (in_grace and may_be_starting):
             longest_s = _LONG_PAUSE_S
         self._pause_s = min(longest_s, self._visit_s, 2 * self._pause_s or _FIRST_PAUSE_S)
         pause_s = self._pause_s * (1.0 + rng) / 2

@@ -21,7 +21,8 @@ T = TypeVar("T")
 
 STARTUP_S = 30.0
 _LONGEST_PAUSE_S = 2.0
-# A database that has woken is mostly asleep again after this time, so a second connection would not pay.
+# A database that has woken is mostly asleep again after this time, so a second connection would not pay. And the
+# first statements of many databases are slow together, so each would fill its pool while the others are being opened.
 _WARM_UP_S = 15.0
 
 
@@ -76,7 +77,7 @@ def open_pool(
         pool_size=pool_size or database.pool_size,
         stays_connected=stays_connected,
         frugal=frugal,
-        warm_up_s=_WARM_UP_S if database.sleeps else 0.0,
+        warm_up_s=_WARM_UP_S if database.sleeps or (frugal and database.name) else 0.0,
         prepared_statements=database.prepared_statements,
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,

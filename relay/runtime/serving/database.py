@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple
 
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, UNAVAILABLE, explained, raise_if_cancelled
+from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, UNAVAILABLE, explained, is_full, raise_if_cancelled
 from relay.database.connection.pool import Database
 from relay.database.schema.migration import Comparison, judge, known_migrations
 from relay.errors import RelayError, SchemaError
@@ -24,7 +24,7 @@ from relay.model.sleep import Rest
 from relay.operator.databases import identity
 from relay.rules.duplicates import oid_of
 from relay.rules.places import Server
-from relay.rules.room import Room, lack_of
+from relay.rules.room import Room, lack_of, remedy
 from relay.rules.serving import ANSWER_S, Refusal, Serving, Work
 from relay.rules.visits import lacks_sync
 from relay.runtime.outbox.outbox import Outbox, outbox_pool
@@ -357,8 +357,11 @@ class ServedDatabase:
             except ERRORS:
                 found = error
             away = isinstance(error, UNAVAILABLE) and not isinstance(error, LOGIN_REFUSED)
-            refusal: Refusal = "unusable" if isinstance(found, SchemaError) else "unreachable"
-            self._fail(refusal, " ".join(str(found).split()), may_be_starting=away)
+            why = " ".join(str(found).split())
+            if is_full(found):
+                self._fail("no_room", f"{why}: {remedy(sleeps=self.section.sleeps)}", may_be_starting=away)
+            else:
+                self._fail("unusable" if isinstance(found, SchemaError) else "unreachable", why, may_be_starting=away)
         except Exception as bug:  # noqa: BLE001 - a bug with one database must not end the others
             event(logging.ERROR, "loop_crashed", loop=LoopName.DATABASES.value, fault=bug)
             self._fail(None)
