@@ -104,7 +104,7 @@ async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succe
         pytest.param("refused", SLEEPLESS, id="refused-awake"),
         pytest.param("refused", {}, id="refused-sleeping", marks=LONG),
         pytest.param(503, SLEEPLESS, id="503-awake", marks=LONG),
-        pytest.param(503, {}, id="503-sleeping"),
+        pytest.param(503, {}, id="503-sleeping", marks=LONG),
         pytest.param(429, SLEEPLESS, id="429-awake", marks=LONG),
     ],
 )
