@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TypeVar, get_args
 
+from relay.model.loop import LoopName
 from relay.model.sleep import Rest
 from relay.runtime.loops import Loops
 from relay.runtime.outbox.outbox import Outbox
@@ -25,7 +26,8 @@ def sources(process: Process, databases: ServedDatabases, *, several: bool, outd
 
     def outboxes() -> Mapping[str, OutboxSources]:
         nonlocal known
-        known = found = {each: known.get(each) or _of_database(process, each) for each in databases.by_name.values()}
+        served = databases.by_name.values()
+        known = found = {each: known.get(each) or _of_database(process, each, several=several) for each in served}
         return {each.name: its for each, its in found.items()}
 
     return Sources(
@@ -41,7 +43,7 @@ def sources(process: Process, databases: ServedDatabases, *, several: bool, outd
     )
 
 
-def _of_database(process: Process, served: ServedDatabase) -> OutboxSources:
+def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> OutboxSources:
     """Returns sources that outlast the outboxes."""
 
     def awake(read: Callable[[Outbox], T], otherwise: T) -> Callable[[], T]:
@@ -50,17 +52,24 @@ def _of_database(process: Process, served: ServedDatabase) -> OutboxSources:
     def count(name: str) -> Callable[[], int]:
         return lambda: served.counts[name] + (outbox.counts()[name] if (outbox := served.outbox) else 0)
 
+    def overdue_s() -> float:
+        return min(served.looked_age_s, time.monotonic() - served.joined_s)
+
     def sample_age_s() -> float:
         """The sample of a sleeping database is current until a visit is late."""
-        outbox = served.outbox
-        overdue_s = min(served.looked_age_s, time.monotonic() - served.joined_s)
-        return max(overdue_s, outbox.maintenance.sampler.age_s if outbox else 0.0)
+        return max(overdue_s(), outbox.maintenance.sampler.age_s if (outbox := served.outbox) else 0.0)
+
+    def behind_s() -> list[tuple[str, float]]:
+        if outbox := served.outbox:
+            return _behind_s(outbox.loops)
+        # RelayDatabaseUnread does not know a single database that never sleeps, so RelayNoProgress has to.
+        return [] if several or served.section.sleeps else [(LoopName.SCOUT.value, overdue_s())]
 
     return OutboxSources(
         tally=served.tally,
         leases_lost=count("leases_lost"),
         lanes_healed=count("lanes_healed"),
-        behind_s=awake(lambda each: _behind_s(each.loops), []),
+        behind_s=behind_s,
         pool=awake(lambda each: each.database.pool(), {}),
         sample=lambda: served.gauges,
         sample_age_s=sample_age_s,

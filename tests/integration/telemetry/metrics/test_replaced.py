@@ -1,0 +1,18 @@
+"""What a replica shows when it can no longer open its single database."""
+
+from tests.support.databases import dbname, run
+
+
+async def test_a_single_database_that_is_replaced_by_an_empty_one_fails_readiness_and_makes_no_progress(
+    installation, web, receiver, several, postgres
+):
+    [dsn] = several("only").values()
+    installation.configure({"shop": {"url": receiver.url(), "topics": ["*"]}}, database={"dsn": dsn})
+    replica = await installation.start()
+
+    await run(postgres.dsn(), f'DROP DATABASE "{dbname(dsn)}" WITH (FORCE)')
+    postgres.create_database(dbname(dsn))
+
+    await replica.event("database_unserved", state="unusable")
+    assert "relay migrate" in await web.answers("/readyz", 503)
+    assert (await web.scrape()).value("relay_loop_behind_seconds", loop="scout") > 0
