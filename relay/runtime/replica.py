@@ -45,10 +45,8 @@ class Replica:
     def _terms(self) -> Terms:
         process = self.process
         if self._several:
-            return Terms(Tally(()), syncs=True, compared=None, open_level=logging.INFO, sleep_level=logging.DEBUG)
-        return Terms(
-            process.tally, syncs=False, compared=process.settings, open_level=logging.DEBUG, sleep_level=logging.INFO
-        )
+            return Terms(Tally(()), syncs=True, compared=None, announces=True, sleep_level=logging.DEBUG)
+        return Terms(process.tally, syncs=False, compared=process.settings, announces=False, sleep_level=logging.INFO)
 
     async def check(self) -> str | None:
         """Waits for a single database, and returns a sentence about its schema. Raises an error if it is unusable."""

@@ -49,8 +49,9 @@ class Terms(NamedTuple):
     syncs: bool
     #: The settings with which the registry has been compared already.
     compared: Settings | None
-    #: The levels of the log for a database that never sleeps and is opened, and for waking and falling asleep.
-    open_level: int
+    #: Whether the log says that a database which never sleeps is served, even if it was not refused before.
+    announces: bool
+    #: The level at which waking and falling asleep are logged.
     sleep_level: int
 
 
@@ -382,8 +383,8 @@ class ServedDatabase:
         """Logs what is new about a database that is awake, asleep or refused."""
         machine = self.machine
         if not (machine.stopped or machine.state == "refused"):
-            if self._logged is not None or not machine.sleeps:
-                event(logging.INFO if self._logged else self._terms.open_level, "database_served")
+            if self._logged is not None or (self._terms.announces and not machine.sleeps):
+                event(logging.INFO, "database_served")
             self._logged = None
             if self.outbox is not None and machine.sleeps:
                 event(self._terms.sleep_level, "database_awake")
