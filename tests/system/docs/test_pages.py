@@ -4,6 +4,7 @@ import re
 import tomllib
 from itertools import pairwise
 from pathlib import Path
+from typing import get_args
 
 import click
 import pytest
@@ -12,6 +13,7 @@ from relay.cli.main import main
 from relay.config import Settings
 from relay.model.delivery import ErrorClass
 from relay.operator.ping import TOPIC
+from relay.runtime.serving.database import Condition
 from relay.telemetry.instruments import INSTRUMENTS
 from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked
 from tests.system.docs.reference import reference
@@ -100,11 +102,18 @@ def _settings() -> set[str]:
 def test_every_setting_that_the_guides_name_exists() -> None:
     # PostgreSQL's and other people's; the rest has to be a setting, an event or a word of the schema.
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
-    foreign |= {"credential_process"}
+    foreign |= {"credential_process", "served_as"}
     files = [*ROOT.glob("schema/*.sql"), *ROOT.glob("relay/database/sql/endpoint_setup/*.sql")]
     schema = "\n".join(file.read_text() for file in files)
     events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
-    known = _settings() | foreign | set(ErrorClass) | events | {each.name for each in INSTRUMENTS}
+    known = (
+        _settings()
+        | foreign
+        | set(ErrorClass)
+        | set(get_args(Condition))
+        | events
+        | {each.name for each in INSTRUMENTS}
+    )
     for path in GUIDES:
         for code in inline_code(text(path)):
             for word in re.findall(r"^[a-z]+(?:[_.][a-z]+)+(?=$|: )", code):

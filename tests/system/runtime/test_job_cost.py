@@ -26,8 +26,8 @@ from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 
 WAVES = 20
-# About 12 % more than a job takes.
-MOST_CALLS = 300
+# About a seventh more than a job takes.
+MOST_CALLS = 285
 # For a sitecustomize.py. pstats would lose calls: of functions with the same file, line and name, it keeps one.
 _PROFILED = """
 import cProfile, itertools, signal
