@@ -56,6 +56,14 @@ class Backlogs:
             return True
         return self.waitlist.bars(database, now_s, self._rivals(now_s))
 
+    def holds_back(self, database: str, now_s: float, *, retry: bool) -> bool:
+        """Whether a database should wait for a call, and not stay awake for this destination."""
+        return (
+            self.queue.holds_back(now_s, retry=retry)
+            or self.waitlist.has_probe_for_other(database, now_s)
+            or self.bars(database, now_s)
+        )
+
     def call(self) -> None:
         """Calls the databases of the waitlist whose turn has come, and goes on doing so while any waits."""
         now_s = time.monotonic()

@@ -83,8 +83,7 @@ class Junction:
         return [
             name
             for name, each in self._backlogs.items()
-            if not (waking and database in each.waitlist.called)
-            and (each.queue.holds_back(now_s, retry=retry) or each.bars(database, now_s))
+            if not (waking and database in each.waitlist.called) and each.holds_back(database, now_s, retry=retry)
         ]
 
     def line_up(self, database: str, held: Mapping[str, bool]) -> None:

@@ -46,7 +46,11 @@ class Waitlist:
             return True
         if self._flow.state(now_s) == "closed" or self._is_expected(database, now_s):
             return False
-        return any(each != database for each in rivals) or any(each != database for each in self.line)
+        return any(each != database for each in rivals) or self.has_probe_for_other(database, now_s)
+
+    def has_probe_for_other(self, database: str, now_s: float) -> bool:
+        """Whether others wait for the next probe. Each database that looks before it is sent would otherwise wake."""
+        return self._flow.state(now_s) != "closed" and any(each != database for each in self.line)
 
     def call(self, now_s: float, rivals: Collection[str]) -> list[str]:
         """Returns the databases to call now."""

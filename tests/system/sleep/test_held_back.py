@@ -111,9 +111,13 @@ async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_ba
         await site.wake(name)
     await job.delivered()
 
-    woken = [each["database"] for each in replica.events[before:] if each["event"] == "database_awake"]
-    # A probe, or a slot that becomes free, may wake one.
-    assert len([name for name in woken if name in HELD]) <= MAX_AWAKE, woken
+    def events():
+        return [(each["event"], each.get("database")) for each in replica.events[before:]]
+
+    await eventually(lambda: ("database_awake", "healthy") in events(), "the waking is logged")
+    earlier = events()[: events().index(("database_awake", "healthy"))]
+    # Those that wake beside the healthy one take no turn from it. A probe, or a slot that becomes free, may take one.
+    assert len([name for event, name in earlier if event == "database_asleep" and name in HELD]) <= MAX_AWAKE, earlier
 
 
 @pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker"))

@@ -42,6 +42,15 @@ def test_a_database_that_has_failed_leaves_the_probe_to_one_that_is_awake():
     assert (destination.waitlist.call(1, ["good"]), destination.waitlist.call(1, [])) == ([], ["bad"])
 
 
+def test_a_probe_for_which_a_database_was_called_is_no_reason_for_another_to_wake():
+    destination = opened_by("a")
+    assert not destination.waitlist.has_probe_for_other("b", 1)
+    destination.waitlist.join("a")
+    destination.waitlist.call(1, [])
+
+    assert destination.waitlist.has_probe_for_other("b", 1)
+
+
 def test_the_next_database_is_called_if_the_first_does_not_come():
     destination = opened_by("a", "b")
     for name in "ab":

@@ -105,6 +105,7 @@ class Database:
             if not (waking and self.name in each.waitlist.called)
             and (
                 each.flow.holds_back(now_s, retry=False, backlog=bool(self.world.rivals(each)))
+                or each.waitlist.has_probe_for_other(self.name, now_s)
                 or each.waitlist.bars(self.name, now_s, self.world.rivals(each))
             )
         }

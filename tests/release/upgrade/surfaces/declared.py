@@ -94,11 +94,8 @@ def _log_events() -> Iterator[str]:
     for file in (ROOT / "relay").rglob("*.py"):
         for node in ast.walk(ast.parse(file.read_text("utf-8"))):
             match node:
-                case ast.Call(
-                    func=ast.Name("event"), args=[ast.Attribute(value=owner, attr=level), ast.Constant(name)]
-                ):
-                    if ast.unparse(owner) == "logging":  # otherwise the level is chosen at run time
-                        yield f"log {name}: level {level.lower()}"
+                case ast.Call(func=ast.Name("event"), args=[ast.Attribute(attr=level), ast.Constant(name)]):
+                    yield f"log {name}: level {level.lower()}"
                     fields = {"traceback" if each.arg == "fault" else each.arg for each in node.keywords if each.arg}
                     yield from (f"log {name}: field {field}" for field in fields)
 
