@@ -5,7 +5,6 @@ is decided here: the replica neither starts nor is ready without it, and never s
 """
 
 import asyncio
-import logging
 from collections.abc import Callable, Mapping, Sequence
 
 from relay.config import Settings
@@ -45,8 +44,8 @@ class Replica:
     def _terms(self) -> Terms:
         process = self.process
         if self._several:
-            return Terms(Tally(()), syncs=True, compared=None, announces=True, sleep_level=logging.DEBUG)
-        return Terms(process.tally, syncs=False, compared=process.settings, announces=False, sleep_level=logging.INFO)
+            return Terms(Tally(()), syncs=True, compared=None, logs_as_listed=True)
+        return Terms(process.tally, syncs=False, compared=process.settings, logs_as_listed=False)
 
     async def check(self) -> str | None:
         """Waits for a single database, and returns a sentence about its schema. Raises an error if it is unusable."""

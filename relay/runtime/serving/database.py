@@ -49,10 +49,8 @@ class Terms(NamedTuple):
     syncs: bool
     #: The settings with which the registry has been compared already.
     compared: Settings | None
-    #: Whether the log says that a database which never sleeps is served, even if it was not refused before.
-    announces: bool
-    #: The level at which waking and falling asleep are logged.
-    sleep_level: int
+    #: Whether the log says when it is served, and has its waking and falling asleep only at the level debug.
+    logs_as_listed: bool
 
 
 class ServedDatabase:
@@ -383,15 +381,16 @@ class ServedDatabase:
         """Logs what is new about a database that is awake, asleep or refused."""
         machine = self.machine
         if not (machine.stopped or machine.state == "refused"):
-            if self._logged is not None or (self._terms.announces and not machine.sleeps):
+            if self._logged is not None or (self._terms.logs_as_listed and not machine.sleeps):
                 event(logging.INFO, "database_served")
             self._logged = None
             if self.outbox is not None and machine.sleeps:
-                event(self._terms.sleep_level, "database_awake")
+                event(logging.DEBUG if self._terms.logs_as_listed else logging.INFO, "database_awake")
             elif self.outbox is None and not self._was_asleep:
                 self._report_asleep()
         self.tried.set()
 
     def _report_asleep(self) -> None:
         self._was_asleep = True
-        event(self._terms.sleep_level, "database_asleep", next_visit_s=round(self.rest.next_visit_s, 1))
+        in_s = round(self.rest.next_visit_s, 1)
+        event(logging.DEBUG if self._terms.logs_as_listed else logging.INFO, "database_asleep", next_visit_s=in_s)
