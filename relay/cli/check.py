@@ -16,7 +16,7 @@ from relay.model.destination import Destination
 from relay.operator.check.citus import CitusSurvey
 from relay.operator.check.configuration import check_configuration, faults_of
 from relay.operator.check.database import REACHABLE, check_database
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.operator.check.identities import check_identities
 from relay.operator.check.proxy import check_proxy
 from relay.operator.check.several import Survey, coverage
@@ -59,11 +59,11 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     settings = await one_database(context, settings)
     code = _print(found, as_json=as_json)
     citus = CitusSurvey(settings)
-    async for finding in check_database(settings, destinations, compare_schema=schema):
-        code |= _print([finding], as_json=as_json)
-        if finding == REACHABLE:
+    async for verdict in check_database(settings, destinations, compare_schema=schema):
+        code |= _print([verdict], as_json=as_json)
+        if verdict == REACHABLE:
             await citus.add(settings.database)
-    return code | _print(await citus.findings(has_all=not settings.databases.is_present), as_json=as_json)
+    return code | _print(await citus.verdicts(has_all=not settings.databases.is_present), as_json=as_json)
 
 
 async def _check_all(
@@ -71,7 +71,7 @@ async def _check_all(
 ) -> int:
     survey, citus = Survey(settings), CitusSurvey(settings)
 
-    async def work(own: Settings) -> list[Finding]:
+    async def work(own: Settings) -> list[Verdict]:
         found = [each async for each in check_database(own, destinations, compare_schema=schema)]
         await survey.add(own.database)
         await citus.add(own.database)
@@ -80,8 +80,8 @@ async def _check_all(
     covered = await cover(context, settings, work, quiet=True)
     by_database = coverage(settings, covered.outcomes)
     has_all = not (covered.faults or any(isinstance(each, Missed) for each in covered.outcomes.values()))
-    of_citus = await citus.findings(has_all=has_all)
-    together = [*survey.findings(), *of_citus, *(Finding("list", "fault", each) for each in covered.faults)]
+    of_citus = await citus.verdicts(has_all=has_all)
+    together = [*survey.verdicts(), *of_citus, *(Verdict("list", "fault", each) for each in covered.faults)]
     if as_json:
         for name, found in by_database.items():
             for each in found:
@@ -95,24 +95,24 @@ async def _check_all(
     return replace(covered, faults=()).conclude() or (MISSED if covered.faults else code)
 
 
-def _merged(by_database: Mapping[str, Sequence[Finding]]) -> list[Finding]:
-    """Each finding once, with its databases."""
+def _merged(by_database: Mapping[str, Sequence[Verdict]]) -> list[Verdict]:
+    """Each verdict once, with its databases."""
     return [
-        Finding(f"{each.subject} ({some_of(names)})", each.level, on_databases(each.sentence, names))
+        Verdict(f"{each.subject} ({some_of(names)})", each.level, on_databases(each.sentence, names))
         for each, names in shared(by_database).items()
     ]
 
 
-def _print(findings: Sequence[Finding], *, as_json: bool, keyed: bool = False) -> int:
+def _print(verdicts: Sequence[Verdict], *, as_json: bool, keyed: bool = False) -> int:
     """Returns the exit code. If `keyed`, a line of JSON says that it is about no single database."""
-    for found in findings:
+    for found in verdicts:
         each = replace(found, sentence=addressed(found.sentence))
         if not as_json:
-            click.echo(output.finding_text(each))
+            click.echo(output.verdict_text(each))
         else:
             click.echo(output.json_line({"database": None} | asdict(each)) if keyed else output.as_json(each))
-    return _code(findings)
+    return _code(verdicts)
 
 
-def _code(findings: Iterable[Finding]) -> int:
-    return int(any(each.level == "fault" for each in findings))
+def _code(verdicts: Iterable[Verdict]) -> int:
+    return int(any(each.level == "fault" for each in verdicts))

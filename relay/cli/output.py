@@ -9,7 +9,7 @@ import click
 
 from relay.cli.voice import SUBJECT, addressed, say
 from relay.operator.audit import Operation
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.operator.registry import Paused, Synced
 from relay.operator.route import Routed
 from relay.rules.operations.report import Report
@@ -56,10 +56,10 @@ def _json_value(value: object) -> str:
     raise TypeError(f"{type(value).__name__} cannot be written as JSON")
 
 
-def finding_text(finding: Finding) -> str:
+def verdict_text(verdict: Verdict) -> str:
     """A line of `relay check`."""
-    level = click.style(f"{finding.level:7}", fg=_COLOURS[finding.level])
-    return f"{level} {finding.subject}: {escaped(finding.sentence)}"
+    level = click.style(f"{verdict.level:7}", fg=_COLOURS[verdict.level])
+    return f"{level} {verdict.subject}: {escaped(verdict.sentence)}"
 
 
 def sync_text(synced: Synced) -> str:

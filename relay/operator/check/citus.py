@@ -7,7 +7,7 @@ from relay.config import Settings
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS, PRIVILEGE_MISSING, SCHEMA_MISSING, raise_if_cancelled
 from relay.database.connection.pool import Database
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.rules.citus import COORDINATOR, Cluster, Node, Served, Writer, judge
 
 
@@ -39,7 +39,7 @@ class CitusSurvey:
             raise_if_cancelled()
             self._all_answered = False
 
-    async def findings(self, *, has_all: bool) -> list[Finding]:
+    async def verdicts(self, *, has_all: bool) -> list[Verdict]:
         """Returns what each cluster shows. `has_all` says that every database of the configuration was added."""
         found = []
         for _, members in sorted(self._clusters.items()):
@@ -54,7 +54,7 @@ class CitusSurvey:
             except ERRORS as error:
                 raise_if_cancelled()
                 verdicts = [("warning", f"the nodes were not checked: {' '.join(str(error).split())}")]
-            found += [Finding("citus", level, sentence) for level, sentence in verdicts]
+            found += [Verdict("citus", level, sentence) for level, sentence in verdicts]
         return found
 
 

@@ -8,13 +8,13 @@ from relay.http.limits import obtain_budget
 from relay.http.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.model.destination import Destination, PrivateKey
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.rules.signing import public_key
 from relay.text.counts import counted
 from relay.text.times import duration
 
 
-def check_configuration(settings: Settings) -> tuple[list[Finding], tuple[Destination, ...]]:
+def check_configuration(settings: Settings) -> tuple[list[Verdict], tuple[Destination, ...]]:
     """Also returns the destinations; none if they cannot be resolved."""
     destinations: tuple[Destination, ...] = ()
     try:
@@ -24,65 +24,65 @@ def check_configuration(settings: Settings) -> tuple[list[Finding], tuple[Destin
         settings.resolved_portal()
         Sender().read(destinations)
         summary = f"{_served(settings, destinations)}; {_timeouts(settings, destinations)}"
-        found = [Finding("configuration", "ok", summary)]
+        found = [Verdict("configuration", "ok", summary)]
     except ConfigError as error:
         found = faults_of(error)
-    found += [Finding("configuration", "warning", sentence) for sentence in warnings(settings)]
+    found += [Verdict("configuration", "warning", sentence) for sentence in warnings(settings)]
     found += [*_connections(settings, destinations), *_tls(settings), *_sleep(settings)]
     found += [note for each in destinations for note in _notes(each)]
     return found, destinations
 
 
-def faults_of(error: ConfigError) -> list[Finding]:
+def faults_of(error: ConfigError) -> list[Verdict]:
     """Returns a fault for each line of the error."""
-    return [Finding("configuration", "fault", line) for line in str(error).splitlines()]
+    return [Verdict("configuration", "fault", line) for line in str(error).splitlines()]
 
 
-def _connections(settings: Settings, destinations: Sequence[Destination]) -> list[Finding]:
+def _connections(settings: Settings, destinations: Sequence[Destination]) -> list[Verdict]:
     """The budget of a replica that is started with the same limits as this command."""
     setting, endpoints = settings.replica.connection_budget, settings.endpoints
     budget = obtain_budget(setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present)
     sentences = budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight)
-    too_low = [Finding("connections", "warning", sentence) for sentence in sentences]
-    return too_low or [Finding("connections", "ok", budget.sentence)]
+    too_low = [Verdict("connections", "warning", sentence) for sentence in sentences]
+    return too_low or [Verdict("connections", "ok", budget.sentence)]
 
 
-def _tls(settings: Settings) -> Iterator[Finding]:
+def _tls(settings: Settings) -> Iterator[Verdict]:
     if settings.endpoints.is_present and (why := why_slow()):
         advice = "most events for endpoints need a new connection, so plan more CPU time or use the image"
-        yield Finding("tls", "ok", f"{why}; {advice} (docs/deploy/sizing.md)")
+        yield Verdict("tls", "ok", f"{why}; {advice} (docs/deploy/sizing.md)")
 
 
-def _sleep(settings: Settings) -> Iterator[Finding]:
+def _sleep(settings: Settings) -> Iterator[Verdict]:
     if settings.database.sleeps and settings.web.wake_token is None:
         sentence = (
             "database.sleep_after_s is set without web.wake_token, so a new job in a sleeping database waits for the "
             f"next visit, up to {duration(settings.database.visit_s)}: set the token, and have producers send the wake "
             "request (docs/deploy/sleeping-databases.md)"
         )
-        yield Finding("sleep", "warning", sentence)
+        yield Verdict("sleep", "warning", sentence)
     elif settings.database.sleeps and settings.web.wake_url is None:
         sentence = (
             "database.sleep_after_s is set without web.wake_url, so the jobs of a stopping replica, of a command and "
             f"of `relay portal` wait for the next visit, up to {duration(settings.database.visit_s)}: set it to the "
             "address of the replicas (docs/produce/waking.md)"
         )
-        yield Finding("sleep", "warning", sentence)
+        yield Verdict("sleep", "warning", sentence)
 
 
-def _notes(each: Destination) -> Iterator[Finding]:
+def _notes(each: Destination) -> Iterator[Verdict]:
     """What an operator should know about a valid destination."""
     for key in each.secrets:
         if isinstance(key, PrivateKey):
             text = f"the receiver of {each.name} verifies with {public_key(key)} and endpoint id {key.endpoint_id}"
-            yield Finding("signing key", "ok", text)
+            yield Verdict("signing key", "ok", text)
     for name, own, total in (
         ("max_in_flight", each.max_in_flight, each.max_in_flight_total),
         ("rate_per_s", each.rate_per_s, each.rate_per_s_total),
     ):
         if own is not None and total is not None and total < own:
             text = f"{each.name}: {name}_total, {total:g}, is lower than {name}, {own:g}, which has no effect"
-            yield Finding("limits", "ok", text)
+            yield Verdict("limits", "ok", text)
 
 
 def _served(settings: Settings, destinations: tuple[Destination, ...]) -> str:

@@ -15,10 +15,10 @@ from relay.database.store import clock
 from relay.errors import DatabaseUnavailableError
 from relay.model.destination import Destination
 from relay.operator.check.deployment import check_deployment
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.operator.check.login import check_login
 
-REACHABLE = Finding("database", "ok", "reachable")
+REACHABLE = Verdict("database", "ok", "reachable")
 _DIFFERENCE = "schema difference"
 _GRANT = "grant the role outbox_relay to this user"
 _RESTORE = "its role outbox_relay has lost these grants: run `relay migrate`, which restores them"
@@ -31,47 +31,47 @@ _READER = (
 
 async def check_database(
     settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool
-) -> AsyncIterator[Finding]:
+) -> AsyncIterator[Verdict]:
     """Ends at a fault that makes the later checks impossible. If there is none, it also checks the deployment."""
     try:
         schema = await compare(settings.database.current_dsn())
     except DatabaseUnavailableError as error:
-        yield Finding("database", "fault", "; ".join([_one_line(error), *database_file_faults(settings)]))
+        yield Verdict("database", "fault", "; ".join([_one_line(error), *database_file_faults(settings)]))
         return
     except STANDBY:
         server = server_name(settings.database.current_dsn())
-        yield Finding("database", "fault", f"{server} is a standby, which is read-only: {STANDBY_ADVICE}")
+        yield Verdict("database", "fault", f"{server} is a standby, which is read-only: {STANDBY_ADVICE}")
         return
     except PRIVILEGE_MISSING as error:
         yield REACHABLE
-        async for finding in _denied(settings, _one_line(error)):
-            yield finding
+        async for verdict in _denied(settings, _one_line(error)):
+            yield verdict
         return
     yield REACHABLE
     for sentence in database_file_faults(settings):
-        yield Finding("database", "warning", sentence)
-    for finding in check_login(settings.database):
-        yield finding
+        yield Verdict("database", "warning", sentence)
+    for verdict in check_login(settings.database):
+        yield verdict
     level: Literal["ok", "warning", "fault"] = "fault" if not schema.usable else "ok"
-    yield Finding("schema", "warning" if schema.usable and schema.verdict != "same" else level, schema.sentence)
+    yield Verdict("schema", "warning" if schema.usable and schema.verdict != "same" else level, schema.sentence)
     if not schema.usable:
         return
     if compare_schema and schema.verdict != "same":
-        yield Finding(_DIFFERENCE, "warning", "not checked: the database does not have this version's schema")
+        yield Verdict(_DIFFERENCE, "warning", "not checked: the database does not have this version's schema")
     compare_schema = compare_schema and schema.verdict == "same"
-    async for finding in _connected(settings, destinations, compare_schema=compare_schema):
-        yield finding
+    async for verdict in _connected(settings, destinations, compare_schema=compare_schema):
+        yield verdict
     yield await _listen(settings)
 
 
 async def _connected(
     settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool
-) -> AsyncIterator[Finding]:
+) -> AsyncIterator[Verdict]:
     dsn = settings.database.current_dsn()
     async with Database(dsn, name="relay check", pool_size=2, prepared_statements=False) as database:
         if compare_schema:
-            for finding in await _differences(database):
-                yield finding
+            for verdict in await _differences(database):
+                yield verdict
         async with database.transaction() as transaction:
             found = await catalog_problems(transaction)
         for each in found:
@@ -79,10 +79,10 @@ async def _connected(
         if any(each.stops for each in found):
             return
         if missing := await missing_privileges(database):
-            for finding in await _unprivileged(database, settings, destinations, missing):
-                yield finding
+            for verdict in await _unprivileged(database, settings, destinations, missing):
+                yield verdict
             return
-        yield Finding("privileges", "ok", "this user has every privilege that a replica needs")
+        yield Verdict("privileges", "ok", "this user has every privilege that a replica needs")
         yield _clocks(await clock.offset_s(database))
         async with database.transaction() as transaction:
             in_rows = await sequence_problems(transaction)
@@ -90,23 +90,23 @@ async def _connected(
         for each in in_rows:
             yield _problem(each)
         if not found and not in_rows:
-            yield Finding("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
-        for finding in await check_deployment(database, settings, destinations):
-            yield finding
+            yield Verdict("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
+        for verdict in await check_deployment(database, settings, destinations):
+            yield verdict
 
 
 async def _unprivileged(
     database: Database, settings: Settings, destinations: tuple[Destination, ...], missing: Sequence[str]
-) -> list[Finding]:
+) -> list[Verdict]:
     """A reader is meant to lack these privileges, and gets the checks that only read."""
     [[roles]] = await database.transact(("memberships", {}))
     if roles.reader and not roles.relay:
-        return [Finding("privileges", "fault", _READER), *await check_deployment(database, settings, destinations)]
+        return [Verdict("privileges", "fault", _READER), *await check_deployment(database, settings, destinations)]
     advice = _RESTORE if roles.relay else _GRANT
-    return [Finding("privileges", "fault", f"this user lacks {'; '.join(missing)}: {advice}")]
+    return [Verdict("privileges", "fault", f"this user lacks {'; '.join(missing)}: {advice}")]
 
 
-async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:
+async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Verdict]:
     """Checks what a user without any privilege can see. The role to grant may itself be missing."""
     async with (
         Database(
@@ -118,7 +118,7 @@ async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Finding]:
             yield _problem(each)
         [roles] = await transaction.fetch("memberships", {})
     advice = _RESTORE_READER if roles.reader and not roles.relay else _GRANT
-    yield Finding("privileges", "fault", f"{refusal}: {advice}")
+    yield Verdict("privileges", "fault", f"{refusal}: {advice}")
 
 
 async def missing_privileges(database: Database) -> list[str]:
@@ -127,11 +127,11 @@ async def missing_privileges(database: Database) -> list[str]:
     return [row.what for row in found]
 
 
-def _clocks(offset_s: float) -> Finding:
+def _clocks(offset_s: float) -> Verdict:
     if abs(offset_s) <= clock.TOLERANCE_S:
-        return Finding("clock", "ok", f"within {clock.TOLERANCE_S:.0f} s of the database's clock")
+        return Verdict("clock", "ok", f"within {clock.TOLERANCE_S:.0f} s of the database's clock")
     ahead = "ahead of" if offset_s > 0 else "behind"
-    return Finding(
+    return Verdict(
         "clock",
         "fault",
         f"this machine's clock is {abs(offset_s):.0f} s {ahead} the database's, which decides when jobs are due and "
@@ -139,31 +139,31 @@ def _clocks(offset_s: float) -> Finding:
     )
 
 
-def _problem(found: Problem) -> Finding:
-    return Finding("tables", "fault" if found.fault else "warning", found.sentence)
+def _problem(found: Problem) -> Verdict:
+    return Verdict("tables", "fault" if found.fault else "warning", found.sentence)
 
 
-async def _differences(database: Database) -> list[Finding]:
+async def _differences(database: Database) -> list[Verdict]:
     differences = await diff_schema(database)
     if not differences:
-        return [Finding(_DIFFERENCE, "ok", "none: schema outbox matches the migrations")]
+        return [Verdict(_DIFFERENCE, "ok", "none: schema outbox matches the migrations")]
     # An object that is not the relay's, such as an added index, need not be wrong.
-    return [Finding(_DIFFERENCE, "fault" if d.wanted else "warning", d.sentence) for d in differences]
+    return [Verdict(_DIFFERENCE, "fault" if d.wanted else "warning", d.sentence) for d in differences]
 
 
-async def _listen(settings: Settings) -> Finding:
+async def _listen(settings: Settings) -> Verdict:
     database = settings.database
     if not settings.replica.notify:
-        return Finding("listen", "ok", "disabled; replicas find new jobs by polling")
+        return Verdict("listen", "ok", "disabled; replicas find new jobs by polling")
     key = database.path("listen_dsn" if database.listen_dsn else "dsn")
     dsn = database.current_listen_dsn()
     try:
         heard = await notifications.arrive(dsn, database.current_dsn(), database.connect_timeout_s)
     except UNAVAILABLE as error:
-        return Finding("listen", "fault", f"{key} at {server_name(dsn)} cannot be reached: {_one_line(error)}")
+        return Verdict("listen", "fault", f"{key} at {server_name(dsn)} cannot be reached: {_one_line(error)}")
     if heard:
-        return Finding("listen", "ok", "notifications arrive")
-    return Finding(
+        return Verdict("listen", "ok", "notifications arrive")
+    return Verdict(
         "listen",
         "warning",
         f"notifications do not arrive over {key}, probably because of a connection pooler, or because it is another "

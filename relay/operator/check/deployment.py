@@ -9,7 +9,7 @@ from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.operator.backfill_state import Backfill, all_backfills
 from relay.operator.check.captures import check_captures
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.operator.endpoints import checkup
 from relay.operator.registry import Destinations, RegisteredDestination
 from relay.rules.fingerprints import described
@@ -17,7 +17,7 @@ from relay.rules.fingerprints import described
 
 async def check_deployment(
     database: Database, settings: Settings, destinations: tuple[Destination, ...]
-) -> list[Finding]:
+) -> list[Verdict]:
     """Compares the configuration with the registry and the running replicas."""
     registry = Destinations(database)
     registered, names = await registry.registered(), settings.destination_names()
@@ -27,25 +27,25 @@ async def check_deployment(
         _registry(registered, destinations, names),
         *_unserved(registered, await registry.served(), settings),
         *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
-        *([Finding("replicas", "warning", ignored)] if ignored else []),
+        *([Verdict("replicas", "warning", ignored)] if ignored else []),
         *await _disagreements(database),
         *await _endpoints(database, settings),
-        *(Finding("tenants", level, sentence) for level, sentence in tenants),
+        *(Verdict("tenants", level, sentence) for level, sentence in tenants),
         *await check_captures(database),
         *await _two_phase(database, settings),
     ]
 
 
-async def _two_phase(database: Database, settings: Settings) -> list[Finding]:
+async def _two_phase(database: Database, settings: Settings) -> list[Verdict]:
     [[(allowed,)]] = await database.transact(("two_phase", {}))
     sentence = (
         "the server allows prepared transactions, but an INSERT of a job sends a NOTIFY while a replica is idle, and "
         "PREPARE TRANSACTION then fails: if producers use it, set replica.notify to false on all replicas"
     )
-    return [Finding("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
+    return [Verdict("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
 
 
-async def _endpoints(database: Database, settings: Settings) -> list[Finding]:
+async def _endpoints(database: Database, settings: Settings) -> list[Verdict]:
     try:
         policy = settings.resolved_endpoints()
     except ConfigError:  # already reported as a fault of the configuration
@@ -54,12 +54,12 @@ async def _endpoints(database: Database, settings: Settings) -> list[Finding]:
         verdicts = await checkup.without_section(database)
     else:
         verdicts = await checkup.with_section(database, policy, generation=settings.registry.generation)
-    return [Finding("endpoints", level, sentence) for level, sentence in verdicts]
+    return [Verdict("endpoints", level, sentence) for level, sentence in verdicts]
 
 
 def _registry(
     registered: Sequence[RegisteredDestination], destinations: Sequence[Destination], names: frozenset[str]
-) -> Finding:
+) -> Verdict:
     known = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
     wanted = {d.name: (set(d.topics), d.on_dead) for d in destinations}
     outdated = {name for name in wanted.keys() & known.keys() if wanted[name] != known[name]}
@@ -73,13 +73,13 @@ def _registry(
         if found
     ]
     if not differences:
-        return Finding("registry", "ok", "matches the configuration")
-    return Finding("registry", "warning", "; ".join(differences))
+        return Verdict("registry", "ok", "matches the configuration")
+    return Verdict("registry", "warning", "; ".join(differences))
 
 
 def _unserved(
     registered: Sequence[RegisteredDestination], served: set[str] | None, settings: Settings
-) -> Iterator[Finding]:
+) -> Iterator[Verdict]:
     """The registered destinations that no live or visiting replica has; `served` is None without such a replica.
 
     The check also runs before a deployment starts its replicas. So it is no fault that none runs, or that the running
@@ -89,9 +89,9 @@ def _unserved(
     if served is None:
         if settings.database.name:
             advice = "if replicas run, the event database_unserved in their log says why"
-            yield Finding("served", "warning", f"no replica serves this database, so its jobs wait; {advice}")
+            yield Verdict("served", "warning", f"no replica serves this database, so its jobs wait; {advice}")
         elif active or settings.endpoints.is_present:
-            yield Finding("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
+            yield Verdict("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
         return
     configured = settings.destination_names()
     for each in active:
@@ -99,19 +99,19 @@ def _unserved(
             continue
         waiting = f"{each.name} is registered, but no running replica has it, so its jobs wait"
         if each.name in configured:
-            yield Finding("served", "warning", f"{waiting} until a replica starts with this configuration")
+            yield Verdict("served", "warning", f"{waiting} until a replica starts with this configuration")
         else:
             advice = f"deploy it again, or stop routing to it with `relay sync --retire {each.name}`"
-            yield Finding("served", "warning" if each.paused else "fault", f"{waiting}: {advice}")
+            yield Verdict("served", "warning" if each.paused else "fault", f"{waiting}: {advice}")
 
 
-async def _disagreements(database: Database) -> list[Finding]:
+async def _disagreements(database: Database) -> list[Verdict]:
     """Warnings, since a fault would stop the deployment that ends the disagreement."""
     [rows] = await database.transact(FINGERPRINTS)
-    return [Finding("replicas", "warning", f"{name}: {described(each)}") for name, each in disagreements(rows).items()]
+    return [Verdict("replicas", "warning", f"{name}: {described(each)}") for name, each in disagreements(rows).items()]
 
 
-def _unfinished(backfill: Backfill) -> Finding:
+def _unfinished(backfill: Backfill) -> Verdict:
     name, command = backfill.destination, f"relay backfill {backfill.destination}"
     if backfill.aborted:
         sentence = (
@@ -123,4 +123,4 @@ def _unfinished(backfill: Backfill) -> Finding:
             f"then; if the command was interrupted, run `{command} --from {backfill.source}` again, or undo it "
             f"with `{command} --abort`"
         )
-    return Finding("backfill", "warning", sentence)
+    return Verdict("backfill", "warning", sentence)

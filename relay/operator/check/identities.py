@@ -5,12 +5,12 @@ from collections.abc import Sequence
 
 from relay.http.sender import Sender
 from relay.model.destination import Destination, Identity
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.text.counts import some_of
 
 
-async def check_identities(destinations: Sequence[Destination]) -> list[Finding]:
-    """Asks once for each identity, and sends nothing to a receiver. Equal results share a finding."""
+async def check_identities(destinations: Sequence[Destination]) -> list[Verdict]:
+    """Asks once for each identity, and sends nothing to a receiver. Equal results share a verdict."""
     first: dict[Identity, Destination] = {}
     for each in destinations:
         if isinstance(each.auth, Identity):
@@ -23,11 +23,11 @@ async def check_identities(destinations: Sequence[Destination]) -> list[Finding]
         if isinstance(each.auth, Identity):
             fault = faults[each.auth]
             names.setdefault((each.auth.cloud, fault.detail if fault else None), []).append(each.name)
-    return [_finding(cloud, why, own) for (cloud, why), own in names.items()]
+    return [_verdict(cloud, why, own) for (cloud, why), own in names.items()]
 
 
-def _finding(cloud: str, why: str | None, names: list[str]) -> Finding:
+def _verdict(cloud: str, why: str | None, names: list[str]) -> Verdict:
     if why is not None:
-        return Finding("identity", "fault", f"{some_of(names)}: {why}")
+        return Verdict("identity", "fault", f"{some_of(names)}: {why}")
     advice = f"`relay ping {names[0]}` shows whether the receiver accepts them"
-    return Finding("identity", "ok", f"{some_of(names)}: this process gets the credentials for auth.{cloud}; {advice}")
+    return Verdict("identity", "ok", f"{some_of(names)}: this process gets the credentials for auth.{cloud}; {advice}")

@@ -6,26 +6,26 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import NoTokenError
 from relay.database.connection.identity import servers
 from relay.model.login import PROVIDER_NAMES, IdentityDsn
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 
 
-def check_login(section: DatabaseSection) -> Iterator[Finding]:
+def check_login(section: DatabaseSection) -> Iterator[Verdict]:
     """Yields nothing without an identity."""
     if section.identity is None:
         return
     dsn = section.current_dsn()
     if isinstance(dsn, IdentityDsn):
-        yield Finding("login", "ok", f"with a token of {PROVIDER_NAMES[section.identity]}")
+        yield Verdict("login", "ok", f"with a token of {PROVIDER_NAMES[section.identity]}")
     elif section.name:
-        yield Finding("login", "ok", "with a password of its own, and not with database.identity")
+        yield Verdict("login", "ok", "with a password of its own, and not with database.identity")
     else:
-        yield Finding("login", "warning", "database.dsn has a password, so database.identity is not used: remove one")
+        yield Verdict("login", "warning", "database.dsn has a password, so database.identity is not used: remove one")
     if names := sorted({*_unverified(dsn), *_unverified(section.current_listen_dsn())}):
         sentence = (
             f"the certificate of {', '.join(names)} is not verified, so whoever can intercept the connection gets a "
             "token: set sslmode=verify-full and sslrootcert"
         )
-        yield Finding("login", "warning", sentence)
+        yield Verdict("login", "warning", sentence)
 
 
 def _unverified(dsn: str) -> list[str]:

@@ -5,11 +5,11 @@ from typing import Literal
 from relay.config import Settings
 from relay.errors import ConfigError
 from relay.http.proxied_sender import ProxiedSender
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.rules.connection_budget import MOST
 
 
-async def check_proxy(settings: Settings) -> list[Finding]:
+async def check_proxy(settings: Settings) -> list[Verdict]:
     """Only refused credentials are a fault. A deployment may bring the network policy that lets replicas reach it."""
     try:
         policy = settings.resolved_endpoints()
@@ -22,9 +22,9 @@ async def check_proxy(settings: Settings) -> list[Finding]:
     if fault is not None:
         level: Literal["fault", "warning"] = "fault" if fault.cause == "credentials" else "warning"
         return [
-            Finding("proxy", level, f"from this machine, endpoints.proxy does not work: {fault.why}; {fault.remedy}")
+            Verdict("proxy", level, f"from this machine, endpoints.proxy does not work: {fault.why}; {fault.remedy}")
         ]
     checker = (
         "the proxy alone checks where names lead" if policy.proxy.enforces_egress else "the relay checks addresses"
     )
-    return [Finding("proxy", "ok", f"endpoints.proxy_test_url answers through endpoints.proxy; {checker}")]
+    return [Verdict("proxy", "ok", f"endpoints.proxy_test_url answers through endpoints.proxy; {checker}")]

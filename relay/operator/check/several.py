@@ -11,7 +11,7 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, STANDBY
 from relay.database.connection.pool import Database, address, server_name
 from relay.model.destination import DATABASE_FIELD
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from relay.operator.fan_out import Done, Duplicate, Outcome
 from relay.text.counts import counted
 from relay.text.times import duration
@@ -21,15 +21,15 @@ _NEWEST = 1_000
 _MOST_KEYS = 200_000
 
 
-def coverage(settings: Settings, outcomes: Mapping[str, Outcome[list[Finding]]]) -> dict[str, list[Finding]]:
-    """Returns the findings of each database; of one that was not checked, the reason."""
+def coverage(settings: Settings, outcomes: Mapping[str, Outcome[list[Verdict]]]) -> dict[str, list[Verdict]]:
+    """Returns the verdicts of each database; of one that was not checked, the reason."""
 
-    def found(outcome: Outcome[list[Finding]]) -> list[Finding]:
+    def found(outcome: Outcome[list[Verdict]]) -> list[Verdict]:
         if isinstance(outcome, Done):
             return outcome.result
         if isinstance(outcome, Duplicate):
-            return [Finding("database", "warning", outcome.sentence)]
-        return [Finding("database", "fault", "; ".join([str(outcome.error), *database_file_faults(settings)]))]
+            return [Verdict("database", "warning", outcome.sentence)]
+        return [Verdict("database", "fault", "; ".join([str(outcome.error), *database_file_faults(settings)]))]
 
     return {name: found(each) for name, each in outcomes.items()}
 
@@ -50,7 +50,7 @@ class Survey:
         self._servers: dict[datetime, _Server] = {}
         self._unmarked = [name for name, each in settings.destinations.items() if DATABASE_FIELD not in each.key_suffix]
         self._owners: dict[tuple[str, str], str] = {}
-        self._collisions: dict[str, Finding] = {}
+        self._collisions: dict[str, Verdict] = {}
         self._with_list: list[str] = []
 
     async def add(self, section: DatabaseSection) -> None:
@@ -69,7 +69,7 @@ class Survey:
             if self._has_list(section):
                 self._with_list.append(section.name)
 
-    def findings(self) -> list[Finding]:
+    def verdicts(self) -> list[Verdict]:
         """Returns what the databases that were added show together."""
         return [*self._connections(), *self._kept_awake(), *(each for _, each in sorted(self._collisions.items()))]
 
@@ -80,14 +80,14 @@ class Survey:
             return False
         return address(section.current_dsn()) == address(control(self._settings.database, listed).current_dsn())
 
-    def _kept_awake(self) -> Iterator[Finding]:
+    def _kept_awake(self) -> Iterator[Verdict]:
         every = duration(self._settings.databases.listed.every_s)
         for name in sorted(self._with_list):
             sentence = (
                 f"every replica runs the query of databases.listed in {name} every {every}, so that database is never "
                 "left alone: if it must be, move the list to another one"
             )
-            yield Finding("sleep", "warning", sentence)
+            yield Verdict("sleep", "warning", sentence)
 
     def _note(self, database: str, destination: str, key: str) -> None:
         if (other := self._owners.get((destination, key))) is None:
@@ -99,9 +99,9 @@ class Survey:
             f"{key}, so its receiver may drop one of them: put {DATABASE_FIELD} into "
             f"destinations.{destination}.key_suffix as in docs/deploy/merging-relays.md#keep-the-keys"
         )
-        self._collisions.setdefault(destination, Finding("keys", "warning", sentence))
+        self._collisions.setdefault(destination, Verdict("keys", "warning", sentence))
 
-    def _connections(self) -> Iterator[Finding]:
+    def _connections(self) -> Iterator[Verdict]:
         """No faults, since a pooler may stand between the replicas and the server."""
         sleeps = self._settings.database.sleeps
         for server in sorted(self._servers.values(), key=lambda server: server.name):
@@ -113,12 +113,12 @@ class Survey:
             )
             if needed > server.allowed:
                 lower = "database.max_awake or database.pool_size" if sleeps else "database.pool_size"
-                yield Finding("server", "warning", f"{sentence}: raise max_connections, lower {lower}, or use a pooler")
+                yield Verdict("server", "warning", f"{sentence}: raise max_connections, lower {lower}, or use a pooler")
             elif sleeps:
                 room = f"only awake databases show the replicas, and there is room for {server.allowed // of_replica:,}"
-                yield Finding("server", "ok", f"{sentence}; {room}")
+                yield Verdict("server", "ok", f"{sentence}; {room}")
             else:
-                yield Finding("server", "ok", sentence)
+                yield Verdict("server", "ok", sentence)
 
     def _of_replica(self, databases: int) -> tuple[int, str]:
         """Returns how many connections a replica may have to a server with so many databases, and what for."""

@@ -5,13 +5,13 @@ import contextlib
 from relay.config import Settings
 from relay.errors import ConfigError
 from relay.http.wake import WakeClient
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 
 # No database can have this name, so the request wakes none.
 _NO_DATABASE = "-"
 
 
-async def check_wake(settings: Settings) -> list[Finding]:
+async def check_wake(settings: Settings) -> list[Verdict]:
     """A failure is only a warning: visits find every job, and before the first deployment no replica runs."""
     try:
         address = settings.resolved_wake_address()
@@ -22,5 +22,5 @@ async def check_wake(settings: Settings) -> list[Finding]:
     with contextlib.closing(WakeClient(address)) as client:
         unwoken = await client.wake(_NO_DATABASE)
     if unwoken is None or unwoken.is_unknown:
-        return [Finding("wake", "ok", f"a replica at {address.url} accepts wake requests")]
-    return [Finding("wake", "warning", f"{unwoken.why}; start a replica, or correct web.wake_url or web.wake_token")]
+        return [Verdict("wake", "ok", f"a replica at {address.url} accepts wake requests")]
+    return [Verdict("wake", "warning", f"{unwoken.why}; start a replica, or correct web.wake_url or web.wake_token")]

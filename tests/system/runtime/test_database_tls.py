@@ -17,7 +17,7 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check.configuration import check_configuration
 from relay.operator.check.database import check_database
-from relay.operator.check.finding import Finding
+from relay.operator.check.verdict import Verdict
 from tests.conftest import OPTIONS
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
@@ -40,7 +40,7 @@ SELECT bool_and(ssl), count(*) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid
 """
 
 
-async def check(file: Path) -> list[Finding]:
+async def check(file: Path) -> list[Verdict]:
     settings = load(file)
     found, destinations = check_configuration(settings)
     return found + [each async for each in check_database(settings, destinations, compare_schema=False)]

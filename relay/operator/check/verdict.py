@@ -5,7 +5,7 @@ from typing import Literal
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Verdict:
     """A sentence that says what was found and what to do about it."""
 
     subject: str
