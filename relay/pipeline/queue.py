@@ -197,8 +197,10 @@ class DestinationQueue:
         """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
         if now_s - self._put_s < _STALE_S or len(self.waiting) <= self.destination.max_in_flight:
             return None
-        self.waiting.rotate()
-        return self.pop()
+        # Unlike `pop`, this uses up no place. Otherwise the job that was passed could be passed again at each claim.
+        job = self.waiting.pop()
+        self.waiting_retries -= job.is_retry
+        return job
 
     def pop_startable(self, now_s: float) -> Job | None:
         """Removes and returns the first job with a free slot; first attempts pass retries that have to wait."""

@@ -132,8 +132,9 @@ async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail,
 async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site, mail, several, way):
     await mail.configure(several(*HELD), way, retry_after_s=3)
     await mail.start_with_a_job_in(HELD)
-    # One has the open request. A slow receiver ends attempts, so another's job is claimed ahead for the slot.
-    most_awake = 2 if way == "slow" else 1
+    # One has the open request. A slow receiver ends attempts, so another's job is claimed ahead for the slot, and
+    # that of a third, which has just woken, may pass it.
+    most_awake = 3 if way == "slow" else 1
     await eventually(lambda: sum(bool(site.proxy.open(each)) for each in site.dbnames()) <= most_awake, "they sleep")
 
     mail.repair()
