@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 _PACKAGE = "opentelemetry.exporter.otlp.proto"
 # The module and the class, which have the same names for both protocols.
 _EXPORTERS = {"traces": ("trace_exporter", "OTLPSpanExporter"), "metrics": ("metric_exporter", "OTLPMetricExporter")}
+_RESULTS = {
+    "traces": ("opentelemetry.sdk.trace.export", "SpanExportResult"),
+    "metrics": ("opentelemetry.sdk.metrics.export", "MetricExportResult"),
+}
 _COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
 
 
@@ -126,8 +130,14 @@ def _report_changes(exporter: Any, signal: Signal, reason: _Reason) -> None:
 
     def reported(*arguments: object, **options: object) -> Enum:
         nonlocal failing
-        result, was_failing = export(*arguments, **options), failing
-        failing, why = result.name != "SUCCESS", reason.take()
+        was_failing = failing
+        try:
+            result, why = export(*arguments, **options), reason.take()
+        except OSError as error:
+            # The HTTP exporters of earlier versions, such as 1.35, raise where later ones log and return a failure.
+            module, name = _RESULTS[signal]
+            result, why = getattr(import_module(module), name).FAILURE, without_credentials(str(error))
+        failing = result.name != "SUCCESS"
         match signal, was_failing, failing:
             case "traces", False, True:
                 event(logging.WARNING, "traces_not_exported", why=why)
