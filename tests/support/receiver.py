@@ -219,7 +219,9 @@ class Receiver:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for connection in self.connections:
-            connection.writer.transport.abort()
+            # Python 3.11.2 cannot abort a TLS transport that both sides have closed.
+            with contextlib.suppress(AttributeError):
+                connection.writer.transport.abort()
             with contextlib.suppress(OSError):
                 await connection.writer.wait_closed()
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from pydantic_core import to_json
 
 from relay.config import renewed, warnings
 from relay.config.changes import Configuration, difference
@@ -200,7 +201,7 @@ def test_no_repr_and_no_crash_report_has_a_credential(loaded: Load) -> None:
         + repr(settings)
         + pprint.pformat(destinations)
         + str(settings.model_dump())
-        + settings.model_dump_json(fallback=repr)
+        + to_json(settings, fallback=repr).decode()
     )
     assert "destinations = " in report
     for form in (HIDDEN, "QUJDQUJD", "ABCABC", json.dumps(HIDDEN)):

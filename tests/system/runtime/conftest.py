@@ -13,10 +13,19 @@ from tests.support.replica import Installation
 from tests.system.runtime.modes import MODES, NAME, SLEEPING, Mode
 
 
+class Pooled(Installation):
+    """An installation behind the pooler, which leads to one database only."""
+
+    def configure(self, destinations, **groups):
+        if "databases" in groups:
+            pytest.skip("several databases would bypass the pooler")
+        super().configure(destinations, **groups)
+
+
 @pytest.fixture
 async def installation(sandbox: Sandbox, tmp_path: Path, database: str, pooled: str) -> AsyncIterator[Installation]:
     """Replicas on the emptied database. The test fails if one of them logs a bug."""
-    installation = Installation(sandbox, tmp_path, pooled)
+    installation = (Pooled if POOLER else Installation)(sandbox, tmp_path, pooled)
     if POOLER:
         installation.environment["RELAY_DATABASE_PREPARED_STATEMENTS"] = "false"
     if POOLER == "listen":

@@ -3,10 +3,14 @@
 import asyncio
 import signal
 
+import pytest
+
+from tests.conftest import POOLER
 from tests.system.runtime.test_crash import DEADLINE_S, SHORT
 from tests.system.sleep.proxy import Counting
 
 
+@pytest.mark.skipif(bool(POOLER), reason="the test's proxy leads past the pooler")
 async def test_a_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(
     installation, postgres, connection, receiver
 ):

@@ -127,6 +127,9 @@ class Frozen(Proxy):
             self._ends.append(writer)
         else:
             await super()._connected(reader, writer)
+            # This connection would escape a silence that began while the proxy was connecting to the server.
+            if self.silenced:
+                self.silence()
 
 
 @pytest.mark.parametrize("timed", [False, pytest.param(True, marks=pytest.mark.timed)], ids=["untimed", "timed"])
