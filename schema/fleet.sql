@@ -150,8 +150,11 @@ CREATE TABLE outbox.visit (
     every_s      double precision NOT NULL,              -- that replica's `database.visit_s`
     destinations text[]           NOT NULL,              -- those that it serves
     endpoints    boolean          NOT NULL,              -- whether it serves endpoints
+    findings     jsonb            NOT NULL DEFAULT '{}',
     CONSTRAINT visit_pkey PRIMARY KEY (latest),
     CONSTRAINT visit_is_one_row CHECK (latest)
 );
 
 COMMENT ON TABLE outbox.visit IS 'When a replica that lets this database sleep last looked for its jobs.';
+COMMENT ON COLUMN outbox.visit.findings IS
+    'By replica, the findings about itself at its last visit, and until when they count, in seconds since the epoch.';

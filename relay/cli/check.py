@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
+from typing import Literal
 
 import click
 
@@ -9,17 +10,17 @@ from relay.cli import output
 from relay.cli.databases import MISSED, cover, covers_all, one_database, shared
 from relay.cli.options import json_option
 from relay.cli.runner import async_command, load_settings
-from relay.cli.voice import addressed
+from relay.cli.voice import SUBJECT, addressed
 from relay.config import Settings
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.operator.check.citus import CitusSurvey
 from relay.operator.check.configuration import check_configuration, faults_of
 from relay.operator.check.database import REACHABLE, check_database
-from relay.operator.check.verdict import Verdict
 from relay.operator.check.identities import check_identities
 from relay.operator.check.proxy import check_proxy
 from relay.operator.check.several import Survey, coverage
+from relay.operator.check.verdict import Verdict
 from relay.operator.check.wake import check_wake
 from relay.operator.fan_out import Missed
 from relay.text.commands import on_database, on_databases
@@ -37,7 +38,8 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
 
     Checks the configuration, the database, its schema and privileges, clocks and LISTEN, and that the running replicas
     have every registered destination. It asks for the credentials of each destination that has a cloud identity. Exits
-    with 1 if there is a fault, with 0 if there are only warnings.
+    with 1 if there is a fault, with 0 if there are only warnings. It also shows the findings of `relay status`, each
+    with its code. An outage of a receiver is only a warning.
 
     Of several databases it checks each, and also their list, the connections that each server must allow, and whether
     their newest jobs have equal idempotency keys.
@@ -81,12 +83,15 @@ async def _check_all(
     by_database = coverage(settings, covered.outcomes)
     has_all = not (covered.faults or any(isinstance(each, Missed) for each in covered.outcomes.values()))
     of_citus = await citus.verdicts(has_all=has_all)
-    together = [*survey.verdicts(), *of_citus, *(Verdict("list", "fault", each) for each in covered.faults)]
+    level: Literal["fault", "warning"] = "fault" if covered.faults else "warning"
+    of_list = [Verdict("list", level, each.cause, (each,)) for each in covered.findings]
+    together = [*survey.verdicts(), *of_citus, *of_list]
     if as_json:
         for name, found in by_database.items():
             for each in found:
-                sentence = on_database(each.sentence, name, among_all=True)
-                click.echo(output.as_json(replace(each, sentence=sentence), database=name))
+                sentence = on_database(each.sentence, name, among_all=not _resumes(each))
+                findings = tuple(finding.in_database(name) for finding in each.findings)
+                click.echo(output.as_json(replace(each, sentence=sentence, findings=findings), database=name))
     else:
         # The faults come last, where a terminal still shows them.
         together = sorted([*_merged(by_database), *together], key=lambda each: _LEVELS.index(each.level))
@@ -98,15 +103,27 @@ async def _check_all(
 def _merged(by_database: Mapping[str, Sequence[Verdict]]) -> list[Verdict]:
     """Each verdict once, with its databases."""
     return [
-        Verdict(f"{each.subject} ({some_of(names)})", each.level, on_databases(each.sentence, names))
+        replace(each, subject=f"{each.subject} ({some_of(names)})", sentence=_about(each, names))
         for each, names in shared(by_database).items()
     ]
+
+
+def _about(verdict: Verdict, names: Sequence[str]) -> str:
+    if _resumes(verdict):
+        return on_database(verdict.sentence, "NAME" if names[1:] else names[0])
+    return on_databases(verdict.sentence, names)
+
+
+def _resumes(verdict: Verdict) -> bool:
+    """Without --database, its remedy would also end the pauses of other databases."""
+    return any("`relay resume" in each.remedy for each in verdict.findings)
 
 
 def _print(verdicts: Sequence[Verdict], *, as_json: bool, keyed: bool = False) -> int:
     """Returns the exit code. If `keyed`, a line of JSON says that it is about no single database."""
     for found in verdicts:
-        each = replace(found, sentence=addressed(found.sentence))
+        findings = tuple(finding.in_database(SUBJECT.get().database) for finding in found.findings)
+        each = replace(found, sentence=addressed(found.sentence), findings=findings)
         if not as_json:
             click.echo(output.verdict_text(each))
         else:

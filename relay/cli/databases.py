@@ -12,8 +12,10 @@ from relay.cli.voice import SUBJECT, Subject, remark
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
 from relay.errors import NotFoundError, UnknownDestinationError
+from relay.model.finding import Finding
 from relay.operator.databases import Directory
 from relay.operator.fan_out import AT_ONCE, Done, Duplicate, FanOut, Missed, Outcome
+from relay.operator.findings.of_databases import of_list
 from relay.text.commands import on_databases
 from relay.text.counts import counted, some_of
 
@@ -39,6 +41,8 @@ class Covered(Generic[T]):
 
     outcomes: Mapping[str, Outcome[T]]
     faults: Sequence[str] = ()
+    #: The same faults as findings, and that the list is empty.
+    findings: Sequence[Finding] = ()
 
     @property
     def results(self) -> dict[str, T]:
@@ -174,7 +178,8 @@ async def cover(
     fan_out = FanOut(directory.members, named, at_once=at_once, ended=None if quiet else _tell)
     outcomes = await (fan_out.run() if endless else _with_progress(fan_out))
     absent = {name: each for name, each in outcomes.items() if _is_absent(each)}
-    covered = Covered({name: each for name, each in outcomes.items() if name not in absent}, directory.faults)
+    present = {name: each for name, each in outcomes.items() if name not in absent}
+    covered = Covered(present, directory.faults, of_list(directory))
     if absent and not (covered.results or covered.missed or covered.faults):
         raise next(iter(Covered(absent).missed.values())).error
     return Covered(covered.outcomes, [_STILL_SERVED]) if needs_rows and directory.lists_nothing else covered

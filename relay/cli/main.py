@@ -10,6 +10,7 @@
 | 5    | refused, in whole or in part; standard error says why                                                   |
 | 6    | standard output cannot be written; the command may have taken effect                                    |
 | 7    | a command for several databases missed some, or their list has a fault; standard error names them       |
+| 8    | `status --fail-on-findings` has a finding                                                               |
 | 130  | interrupted; commands for many jobs print how many they changed                                         |
 | 141  | the pipe of standard output was closed                                                                  |
 """

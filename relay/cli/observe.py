@@ -2,8 +2,7 @@
 
 import asyncio
 import contextlib
-import functools
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import click
 
@@ -20,25 +19,41 @@ from relay.cli.options import (
 from relay.cli.overview import overview_text, seen, seen_json
 from relay.cli.runner import async_command, load_settings, open_database, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
+from relay.cli.voice import SUBJECT
 from relay.config import Settings
 from relay.config.resolve import resolve_destination
+from relay.database.connection.pool import Database
 from relay.errors import UnknownDestinationError
 from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.finding import STOP_ALL, Finding
 from relay.operator.audit import Operation, audit_log
 from relay.operator.configured import DestinationView, configured
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.of_databases import copies
+from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.registry import Destinations, no_such_destination
 from relay.operator.status import Status
 from relay.operator.tail import tail as follow
 
+#: The exit code of `relay status --fail-on-findings`.
+_HAS_FINDINGS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class _OneDestination(DestinationView):
+    findings: list[Finding]
+
 
 @click.command()
 @click.argument("destination", required=False, shell_complete=complete_destination)
+@click.option("--fail-on-findings", is_flag=True, help="Exit with 8 if there is a finding, for monitoring.")
 @json_option
 @async_command
-async def status(context: click.Context, *, destination: str | None, as_json: bool) -> int:
-    """Show the number of jobs in each state by destination, a line about all endpoints, and the live replicas.
+async def status(context: click.Context, *, destination: str | None, fail_on_findings: bool, as_json: bool) -> int:
+    """Show the jobs in each state by destination, the findings, a line about all endpoints, and the live replicas.
 
-    With DESTINATION, show only this one, and its URL, limits and retry policy as configured on this machine.
+    A finding says why jobs do not arrive, and what to do. With DESTINATION, show only what concerns this one, and its
+    URL, limits and retry policy as configured on this machine.
 
     A count stops at 2000 divided by the number of destinations, but not below 20: `2000+` means 2000 or more.
     BLOCKED counts jobs that wait for an earlier job of their entity, BLOCKED BY DEAD entities blocked by a dead job.
@@ -48,38 +63,64 @@ async def status(context: click.Context, *, destination: str | None, as_json: bo
     a line for every database, with the keys database, troubles and error added.
 
     \b
-    Example: relay status --json | jq '.destinations[] | {name, due, oldest_due_age_s}'
+    Example: relay status --json | jq '.findings[] | {code, subject, cause}'
     """
     settings = load_settings(context)
     if covers_all(context, settings):
-        covered = await read_all(context, settings, functools.partial(_status, destination=destination))
-        databases = seen(covered.outcomes)
-        for line in map(seen_json, databases) if as_json else [overview_text(databases)]:
-            click.echo(line)
-        return covered.conclude()
-    found = await _status(await one_database(context, settings), destination)
+        code, findings = await _print_all(context, settings, destination, as_json=as_json)
+    else:
+        code, findings = 0, await _print_one(await one_database(context, settings), destination, as_json=as_json)
+    return code or (_HAS_FINDINGS if fail_on_findings and findings else 0)
+
+
+async def _print_one(settings: Settings, destination: str | None, *, as_json: bool) -> list[Finding]:
+    async with open_database(settings) as database:
+        found = await _status(database, settings, destination)
+    found = replace(found, findings=[each.in_database(settings.database.name) for each in found.findings])
     if destination is None:
         output.print_result(found, status_text(found), json=as_json)
-        return 0
+        return found.findings
     own = settings.destinations.get(destination)
     # Credentials that are missing on this machine are not shown anyway.
     shown = None if own is None else configured(resolve_destination(destination, own, []))
-    view = DestinationView(found.destinations[0], shown)
-    output.print_result(view, destination_text(view, found.cap), json=as_json)
-    return 0
+    view = _OneDestination(found.destinations[0], shown, found.findings)
+    output.print_result(view, destination_text(view, found.cap, found.findings), json=as_json)
+    return found.findings
 
 
-async def _status(settings: Settings, destination: str | None) -> Status:
+async def _print_all(
+    context: click.Context, settings: Settings, destination: str | None, *, as_json: bool
+) -> tuple[int, list[Finding]]:
+    jobs: dict[str, frozenset[int]] = {}
+
+    async def read(own: Settings) -> Status:
+        async with open_database(own) as database:
+            jobs[own.database.name] = await sampled_jobs(database)
+            return await _status(database, own, destination)
+
+    covered = await read_all(context, settings, read)
+    databases = seen(covered.outcomes, copies(jobs))
+    if not as_json:
+        click.echo(overview_text(databases, covered.findings))
+    else:
+        for each in databases:
+            click.echo(seen_json(each, covered.findings))
+    return covered.conclude(), [*covered.findings, *(found for each in databases for found in each.findings)]
+
+
+async def _status(database: Database, settings: Settings, destination: str | None) -> Status:
     """Returns the status of a database; with a `destination`, only what concerns that."""
-    async with open_database(settings) as database:
-        found = await Destinations(database).status()
+    found = await examine(database, Expected.by(settings))
     if destination is None:
         return found
     known = {each.name: each for each in found.destinations}
-    if destination not in known:
+    # Among all databases, one that raises this is left out, which would hide that it lacks a configured destination.
+    if destination not in known and not (SUBJECT.get().among_all and destination in settings.destinations):
         raise UnknownDestinationError(no_such_destination(destination, known))
     lanes = [each for each in found.lanes if each.destination == destination]
-    return replace(found, destinations=[known[destination]], lanes=lanes, unrouted=0, endpoints=None)
+    findings = [each for each in found.findings if each.destination == destination or each.code in STOP_ALL]
+    own = [known[destination]] if destination in known else []
+    return replace(found, destinations=own, lanes=lanes, unrouted=0, endpoints=None, findings=findings)
 
 
 @click.command()

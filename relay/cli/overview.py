@@ -1,11 +1,14 @@
 """Formats `relay status` for several databases: the troubled ones first, in a screen or two however many there are."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
+from relay.cli.findings_output import merged_lines
 from relay.cli.output import json_line, table
 from relay.errors import SchemaError
+from relay.model.finding import Code, Finding, worst_first
 from relay.operator.fan_out import Done, Duplicate, Outcome
+from relay.operator.findings.of_databases import of_unread
 from relay.operator.status import DestinationStatus, Status
 from relay.rules import census
 from relay.text.commands import on_database
@@ -15,16 +18,26 @@ from relay.text.times import duration
 
 #: How many databases get a row.
 SHOWN = 20
-# A job that has been due for this long is late; in a database that sleeps, this long after a visit was due.
-_LATE_S = 60.0
 _COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S")
+# A finding in the few words of a row. The others have their code.
+_TROUBLES: Mapping[Code, str] = {
+    "no_replica": "no replica serves it",
+    "jobs_overdue": "jobs are late",
+    "dead_letters": "dead letters",
+    "jobs_unrouted": "unrouted jobs",
+    "proxy_down": "the proxy of the endpoints does not work",
+    "endpoints_failing": "many endpoints fail at once",
+    "replicas_disagree": "replicas disagree",
+    "vacuum_held_back": "vacuum is held back",
+}
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """One database, and what needs attention there, the worst first. Without a `status`, `error` says why."""
+    """One database and its findings, which `troubles` has in a few words. Without a `status`, `error` says why."""
 
     database: str
+    findings: list[Finding]
     troubles: list[str]
     status: Status | None = None
     error: str | None = None
@@ -35,50 +48,50 @@ class Seen:
         return self.status is not None, bool(self.status and self.status.is_served), not self.troubles
 
 
-def seen(outcomes: Mapping[str, Outcome[Status]]) -> list[Seen]:
+def seen(outcomes: Mapping[str, Outcome[Status]], copies: Mapping[str, Finding]) -> list[Seen]:
     """Returns the databases, the troubled ones first."""
-    return sorted((_seen(name, each) for name, each in outcomes.items()), key=lambda each: each.rank)
+    return sorted((_seen(name, each, copies.get(name)) for name, each in outcomes.items()), key=lambda each: each.rank)
 
 
-def _seen(name: str, outcome: Outcome[Status]) -> Seen:
+def _seen(name: str, outcome: Outcome[Status], copy: Finding | None) -> Seen:
     if isinstance(outcome, Done):
-        return Seen(name, _troubles(outcome.result), outcome.result)
+        status = outcome.result
+        findings = worst_first([*status.findings, *([copy] if copy else [])])
+        remarks = {each.name: each.remark for each in status.destinations}
+        return Seen(name, findings, list(dict.fromkeys(_trouble(each, remarks) for each in findings)), status)
+    findings = [of_unread(name, outcome)]
     if isinstance(outcome, Duplicate):
-        return Seen(name, [f"the same database as {outcome.of}"], error=outcome.sentence)
+        return Seen(name, findings, [f"the same database as {outcome.of}"], error=outcome.sentence)
     unusable = "its schema is not this version's" if isinstance(outcome.error, SchemaError) else "cannot be read"
     error = on_database(str(outcome.error), name)
-    return Seen(name, ["did not answer" if outcome.unreachable else unusable], error=error)
+    return Seen(name, findings, ["did not answer" if outcome.unreachable else unusable], error=error)
 
 
-def _troubles(status: Status) -> list[str]:
-    destinations, endpoints = status.destinations, status.endpoints
-    active = [each for each in destinations if not each.retired and (status.is_served or each.paused_why)]
-    late_s = _LATE_S + (status.asleep.every_s if status.asleep else 0)
-    found = [
-        (not status.is_served, "no replica serves it"),
-        (not (destinations or endpoints), "no destination is registered"),
-        *((each.remark, f"{each.name}: {each.remark}") for each in active),
-        (any((each.oldest_due_age_s or 0) > late_s for each in destinations), "jobs are late"),
-        (any(each.dead for each in destinations), "dead letters"),
-        (status.unrouted, "unrouted jobs"),
-        (endpoints and endpoints.proxy_down, "the proxy of the endpoints does not work"),
-        (endpoints and endpoints.outage, "many endpoints fail at once"),
-        (any(each.disagreement for each in destinations), "replicas disagree"),
-        (status.vacuum_holder, "vacuum is held back"),
-    ]
-    return [text for applies, text in found if applies]
+def _trouble(found: Finding, remarks: Mapping[str, str | None]) -> str:
+    """`remarks` has that of each destination in the database."""
+    if found.code in _TROUBLES:
+        return _TROUBLES[found.code]
+    if found.code == "destination_unregistered" and not remarks:
+        return "no destination is registered"
+    words = found.code.removeprefix("destination_").replace("_", " ")
+    return f"{found.subject}: {remarks.get(found.subject) or words}" if found.destination else words
 
 
-def seen_json(each: Seen) -> str:
-    """The line of a database without an error also has all keys of a single database's status."""
+def seen_json(each: Seen, of_list: Sequence[Finding]) -> str:
+    """The line of a database without an error also has all keys of a single database's status.
+
+    The findings about the list are in each line, since every line is that of a database.
+    """
     own = {"database": each.database, "troubles": each.troubles, "error": each.error}
-    return json_line(own | (asdict(each.status) if each.status else {}))
+    findings = [asdict(found.in_database(each.database)) for found in worst_first([*of_list, *each.findings])]
+    return json_line(own | (asdict(replace(each.status, findings=[])) if each.status else {}) | {"findings": findings})
 
 
-def overview_text(databases: Sequence[Seen]) -> str:
-    """A table of the first databases, and one of the destinations with their sums over all databases."""
+def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding]) -> str:
+    """A table of the first databases, one of the destinations with their sums over all databases, and the findings."""
+    findings = merged_lines({"": of_list, **{each.database: each.findings for each in databases}})
     if not databases:
-        return "no database"
+        return "\n".join(["no database", *findings[:-1]])
     lines = table([("DATABASE", *_COUNTS, "REPLICAS", ""), *map(_database_row, databases[:SHOWN])])
     hidden = databases[SHOWN:]
     for troubled, word in ((True, "with"), (False, "without")):
@@ -96,7 +109,8 @@ def overview_text(databases: Sequence[Seen]) -> str:
     total = f"{counted(len(databases), 'database')}, {troubled_count:,} with trouble"
     if ages_s := [status.asleep.seen_age_s for status in statuses if status.asleep]:
         total += f", {len(ages_s):,} asleep and seen within {duration(max(ages_s))}"
-    return "\n".join([*lines, "", *_endpoints(statuses), f"{total}; `relay status --database NAME` shows one in full"])
+    total += "; `relay status --database NAME` shows one in full"
+    return "\n".join([*lines, *(findings or [""]), *_endpoints(statuses), total])
 
 
 def _database_row(each: Seen) -> tuple[str, ...]:

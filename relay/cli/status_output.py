@@ -1,10 +1,14 @@
 """Formats the tables of `relay status`."""
 
+from collections.abc import Collection, Sequence
+
+from relay.cli.findings_output import findings_lines
 from relay.cli.output import capped, table
 from relay.cli.voice import addressed
 from relay.model.destination import RequestForm
 from relay.model.discard import DISCARD_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.finding import Finding
 from relay.operator.configured import Configured, DestinationView
 from relay.operator.endpoint_summary import EndpointSummary
 from relay.operator.sleep import Asleep
@@ -12,7 +16,6 @@ from relay.operator.status import DestinationStatus, Status, WaitingLane
 from relay.operator.traffic import Traffic
 from relay.rules import census
 from relay.rules.condition import FOR_VISIT
-from relay.rules.fingerprints import described
 from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped
 from relay.text.times import duration, instant
@@ -22,17 +25,15 @@ _TRAFFIC = ("ATTEMPTS", "LAST 5 MIN", "SUCCESS", "P50", "P99", "LAST HOUR", "SUC
 
 
 def status_text(status: Status) -> str:
-    """The tables of `relay status`, the number of unrouted jobs, and the replicas."""
+    """The tables of `relay status`, the findings, and the replicas."""
+    failing = _failing(status.findings)
     head = ("DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED BY DEAD", "DONE/S", "")
-    lines = table([head, *(_status_row(each, status.cap) for each in status.destinations)])
+    lines = table([head, *(_status_row(each, status.cap, failing) for each in status.destinations)])
     if not status.destinations:
         lines = [] if status.endpoints else [addressed(_UNREGISTERED)]
     if status.endpoints:
         lines += [*([""] if lines else []), *_endpoint_lines(status.endpoints)]
-    errors = [
-        (each.name, each.condition.error) for each in status.destinations if each.condition and each.condition.error
-    ]
-    if errors:
+    if errors := [(each.name, each.last_error) for each in status.destinations if each.last_error]:
         rows = [(name, instant(e.at), e.trace_id or "-", escaped(f"{e.error_class}: {e.detail}")) for name, e in errors]
         lines += ["", *table([("LAST ERROR", "AT", "TRACE", "ERROR"), *rows])]
     attempts = [_traffic_row(each.name, each) for each in status.destinations if each.last_hour]
@@ -47,13 +48,8 @@ def status_text(status: Status) -> str:
         ]
     if status.lanes:
         titles = ("LONGEST-WAITING LANES", "HOLDER", "WHY", "BEHIND", "AGE")
-        lines += ["", *table([titles, *(_lane_row(each, status.cap) for each in status.lanes)]), ""]
-    if status.unrouted:
-        unrouted = counted(status.unrouted, "unrouted job", cap=status.cap)
-        lines.append(f"{unrouted}: inserted when no destination subscribed to the topic")
-    lines += [escaped(f"{d.name}: {described(d.disagreement)}") for d in status.destinations if d.disagreement]
-    if status.vacuum_holder:
-        lines.append(escaped(status.vacuum_holder.sentence))
+        lines += ["", *table([titles, *(_lane_row(each, status.cap) for each in status.lanes)])]
+    lines += findings_lines(status.findings) or ([""] if status.lanes else [])
     return "\n".join([*lines, _sleep_line(status.asleep) if status.asleep else _replicas_line(status)])
 
 
@@ -70,31 +66,37 @@ def _sleep_line(sleep: Asleep) -> str:
     )
 
 
-def _remark(each: DestinationStatus) -> str | None:
+def _failing(findings: Sequence[Finding]) -> set[str]:
+    return {each.subject for each in findings if each.code == "destination_failing"}
+
+
+def _remark(each: DestinationStatus, failing: Collection[str]) -> str | None:
+    if each.remark is None and each.name in failing:
+        return "failing"
     if each.remark is None and each.due and each.condition and each.condition.asleep:
         return f"asleep: a due job {FOR_VISIT}"
     return each.remark
 
 
 def _endpoint_lines(endpoints: EndpointSummary) -> list[str]:
-    lines = [census.line(endpoints.counts), *filter(None, [endpoints.proxy_down, endpoints.outage])]
+    lines = [census.line(endpoints.counts)]
     if endpoints.counts.failing:
         lines.append(addressed("`relay endpoint list --state failing` shows whose endpoints fail, since when, and why"))
     return lines
 
 
-def destination_text(view: DestinationView, cap: int) -> str:
+def destination_text(view: DestinationView, cap: int, findings: Sequence[Finding]) -> str:
     """The output of `relay status NAME`."""
     status, configured = view.status, view.configured
-    error = status.condition.error if status.condition else None
+    error, usual = status.last_error, "asleep" if status.condition and status.condition.asleep else "sending"
     facts = [
-        ("state", _remark(status) or ("asleep" if status.condition and status.condition.asleep else "sending")),
-        ("disagreement", described(status.disagreement) if status.disagreement else None),
+        ("state", _remark(status, _failing(findings)) or usual),
         ("last error", f"{instant(error.at)} {error.error_class}: {error.detail}" if error else None),
         ("trace", error.trace_id if error else None),
         ("due", capped(status.due, cap)),
         ("oldest due", duration(status.oldest_due_age_s) if status.oldest_due_age_s is not None else None),
-        ("later", capped(status.later, cap)),
+        ("retrying", capped(status.retrying, cap)),
+        ("scheduled", capped(status.scheduled, cap)),
         ("running", capped(status.running, cap)),
         ("blocked", capped(status.blocked, 0 if status.blocked_more else cap)),
         ("dead", capped(status.dead, cap)),
@@ -103,7 +105,8 @@ def destination_text(view: DestinationView, cap: int) -> str:
         ("discarded in the last hour", by_name(status.discarded_last_hour) or None),
         *(_configuration(configured) if configured else [("configuration", "none on this machine")]),
     ]
-    return "\n".join([status.name, *table([(f"  {name}", escaped(text)) for name, text in facts if text is not None])])
+    lines = table([(f"  {name}", escaped(text)) for name, text in facts if text is not None])
+    return "\n".join([status.name, *lines, *findings_lines(findings)[:-1]])
 
 
 def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
@@ -161,7 +164,7 @@ def _lane_row(lane: WaitingLane, cap: int) -> tuple[str, ...]:
     return (name, str(lane.holder), lane.why, capped(lane.behind, cap), duration(lane.age_s))
 
 
-def _status_row(each: DestinationStatus, cap: int) -> tuple[str, ...]:
+def _status_row(each: DestinationStatus, cap: int, failing: Collection[str]) -> tuple[str, ...]:
     oldest = "-" if each.oldest_due_age_s is None else duration(each.oldest_due_age_s)
     return (
         each.name,
@@ -173,5 +176,5 @@ def _status_row(each: DestinationStatus, cap: int) -> tuple[str, ...]:
         capped(each.dead, cap),
         capped(each.standing_lanes, cap),
         f"{each.done_per_s:.1f}",
-        escaped(_remark(each) or ""),
+        escaped(_remark(each, failing) or ""),
     )

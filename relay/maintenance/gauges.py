@@ -237,13 +237,17 @@ def _backlog(gauges: Sequence[Gauge]) -> dict[str, Counter[str]]:
 
 def _of_destination(each: DestinationStatus) -> list[Gauge]:
     unfinished = each.due + each.later + each.running + each.blocked
+    to_send = each.due + each.retrying + each.running
     values = {
         "relay.backlog.due": each.due,
         "relay.backlog.age": each.oldest_due_age_s or 0.0,
         "relay.backlog.later": each.later,
+        "relay.backlog.retrying": each.retrying,
+        "relay.backlog.scheduled": each.scheduled,
         "relay.backlog.blocked": each.blocked,
         "relay.dead.letters": each.dead,
         "relay.destination.paused": each.paused_why is not None,
+        "relay.destination.failing": each.failing_since is not None and each.paused_why is None and to_send > 0,
         "relay.jobs.orphaned": unfinished if each.retired or not each.registered else 0,
     }
     return [Gauge(name, each.name, "", float(value)) for name, value in values.items() if value]

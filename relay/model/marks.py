@@ -50,6 +50,7 @@ class Unfinished(NamedTuple):
     status: str
     expired: bool
     due_for_s: float | None
+    has_attempts: bool
 
 
 class Listing(NamedTuple):

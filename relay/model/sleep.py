@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from relay.model.finding import Finding
+
 
 @dataclass(frozen=True, slots=True)
 class Rest:
@@ -14,6 +16,14 @@ class Rest:
     seen_age_s: float
     #: The seconds until its next planned visit.
     next_visit_s: float
+
+
+class Sighting(NamedTuple):
+    """The findings of a database and the result of sampled_jobs.sql; or the `twin` under whose name it is served."""
+
+    findings: Sequence[Finding] = ()
+    sampled_jobs: frozenset[int] = frozenset()
+    twin: str | None = None
 
 
 class Visited(NamedTuple):

@@ -33,6 +33,7 @@ STATUSES = {
 # Lists also take this status, which means pending or blocked.
 WAITING = "waiting"
 STATUS_FILTERS = (*STATUSES, WAITING)
+DUE_FILTERS = ("now", "later", "retrying", "scheduled")
 SORTS = ("newest", "oldest")
 # How many jobs one page scans in each direction. A filter by error reads the last attempt of each, and the jobs of one
 # tenant can each lie on another page of the table.
@@ -104,7 +105,7 @@ async def list_jobs(
     *,
     most: int,
     status: str | None = None,
-    due: bool | None = None,
+    due: str | None = None,
     key: str | None = None,
     payload: str | None = None,
     sort: str | None = None,
@@ -116,7 +117,7 @@ async def list_jobs(
     Without `sort`, jobs come in the order of the index for their status: pending ones as they are claimed, finished
     ones newest first, the others by destination. `key` is an idempotency key; finished jobs are found by it only among
     the newest `reach`. `payload` is a JSON path; one page examines at most PAYLOADS payloads of the other matches.
-    Raises ValueError if it is invalid. `due` selects the pending jobs whose time has come, or has not.
+    Raises ValueError if it is invalid. `due` is one of DUE_FILTERS, which jobs.sql explains.
 
     A list by id begins at its time range. The job of a long transaction can lie on the other side of that point, so
     the last pages scan that side.

@@ -65,7 +65,7 @@ class Retries(Bulk):
             ("retry_ranges", {"destination": pinned.destination}),
         )
         due = [
-            walk_of("due", pinned, IndexPosition(0, name), waits_for_retry, destination=name, due=True)
+            walk_of("due", pinned, IndexPosition(0, name), waits_for_retry, destination=name, due="now")
             for (name,) in awaited
         ]
         filters = {**pinned.filters, "error": pinned.error, "width": WIDTH, "began": began}

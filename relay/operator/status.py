@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Literal
 
 from relay.database.connection.pool import Database
@@ -10,6 +11,7 @@ from relay.database.statements import Parameters
 from relay.database.store import marks
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.capture import FAULT_DESTINATION
+from relay.model.finding import Finding
 from relay.model.fleet import Disagreement
 from relay.model.marks import Listing
 from relay.operator.endpoint_summary import EndpointSummary, summary
@@ -17,11 +19,11 @@ from relay.operator.sleep import Asleep, asleep, unpublished
 from relay.operator.traffic import Traffic, discarded, recent
 from relay.operator.vacuum import VacuumHolder, vacuum_holder
 from relay.rules import unfinished
-from relay.rules.condition import Condition, obstacle, summarise
+from relay.rules.condition import Condition, LastError, obstacle, summarise
 from relay.text.counts import counted
 
 # The cap of each count in status.sql: for all destinations together, and the minimum for one destination. Each counted
-# row can be on a page of its own, and there are four such counts: with 100 destinations, status.sql reads fewer than
+# row can be on a page of its own, and there are five such counts: with 100 destinations, status.sql reads fewer than
 # 20,000 pages.
 COUNTED = 2_000
 COUNTED_OF_EACH = 20
@@ -35,11 +37,14 @@ _FAULTS = "unusable rows of captured tables; see `relay capture`"
 class DestinationStatus:
     """The state of one destination. Ages are in seconds, rates per second.
 
-    `later` jobs are scheduled, or wait for a retry. `standing_lanes` are blocked by a dead job. A count of `cap`
+    `later` jobs are `retrying` or `scheduled`. `standing_lanes` are blocked by a dead job. A count of `cap`
     means "or more". So does any count of `blocked` if `blocked_more` is set. `condition` is what the live replicas know
     of it, None if no replica is connected or visits. `last_5_min` and `last_hour` have the attempts of all replicas,
     None without any. `disagreement` is None unless live replicas have had different URLs or secrets for longer than a
     rollout. `discarded_last_hour` has the number of jobs for each rule that has discarded any.
+
+    Since `failing_since`, attempts have failed and none has succeeded. `last_error` is the newest one of the last 10
+    minutes, or of a job that is still not delivered.
     """
 
     name: str
@@ -60,6 +65,10 @@ class DestinationStatus:
     last_hour: Traffic | None = None
     disagreement: Disagreement | None = None
     discarded_last_hour: dict[str, int] = field(default_factory=dict)
+    retrying: int = 0
+    scheduled: int = 0
+    failing_since: datetime | None = None
+    last_error: LastError | None = None
 
     @property
     def remark(self) -> str | None:
@@ -104,7 +113,7 @@ class Status:
     `lanes` are those with the oldest holders, among a sample from each destination. `vacuum_holder` is None unless
     somebody holds back vacuum. `destinations` and `lanes` leave the endpoints out. `endpoints` has them all together,
     and is None if they are not enabled and none exists. `asleep` is None unless the database sleeps: then it has no
-    `replicas`, and is served nevertheless.
+    `replicas`, and is served nevertheless. Only `relay.operator.findings.reading.examine` fills `findings`.
     """
 
     cap: int
@@ -116,6 +125,7 @@ class Status:
     endpoints_enabled: bool = False
     endpoints: EndpointSummary | None = None
     asleep: Asleep | None = None
+    findings: list[Finding] = field(default_factory=list)
 
     @property
     def is_served(self) -> bool:

@@ -45,14 +45,14 @@ class VacuumHolder:
         return f"{self.kind} {self.name}"
 
     @property
-    def sentence(self) -> str:
-        """The finding and its remedy."""
+    def cause(self) -> str:
+        """Who it is, and what harm it does."""
         known = {"user": self.role, "application": self.application}
         about = ", ".join(f"{what} {text}" for what, text in known.items() if text)
         who = f"{self.label} ({about})" if about else self.label
         return (
             f"vacuum is held back by {who}, for {counted(self.transactions, 'transaction')} so far; "
-            f"{counted(self.dead_rows, 'dead row')} slow down claims: {self.remedy}"
+            f"{counted(self.dead_rows, 'dead row')} slow down claims"
         )
 
 

@@ -10,6 +10,7 @@ from relay.database.store.fleet import Fleet
 from relay.model.endpoint import ALL_ENDPOINTS, ProxyFault
 from relay.model.fleet import Peer
 from relay.pipeline.queue import DestinationQueue
+from relay.rules.reported import OWN_KEY
 from relay.rules.shares import BEAT_S, Share, Shares
 from relay.slices import slices
 from relay.telemetry import event
@@ -29,7 +30,8 @@ class Beat:
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
     `expires_at`, and `clock` has the database's time. `database` is its name, if there are several. `proxy_fault`
-    returns why the proxy of the endpoints does not work. No fingerprint is computed before `fingerprint_after_s`.
+    returns why the proxy of the endpoints does not work, and `own_findings` what else is wrong with this replica. No
+    fingerprint is computed before `fingerprint_after_s`.
     """
 
     def __init__(
@@ -44,6 +46,7 @@ class Beat:
         clock: Clock,
         database: str = "",
         proxy_fault: Callable[[], ProxyFault | None] = lambda: None,
+        own_findings: Callable[[], Sequence[object]] = tuple,
         fingerprint_after_s: float = 0.0,
     ) -> None:
         self._fleet = fleet
@@ -56,6 +59,7 @@ class Beat:
         self._clock = clock
         self._database = database
         self._proxy_fault = proxy_fault
+        self._own_findings = own_findings
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
@@ -64,6 +68,8 @@ class Beat:
         state = await self._state()
         if fault := self._proxy_fault():
             state[ALL_ENDPOINTS] = {"proxy": f"{fault.why}; {fault.remedy}"}
+        if findings := self._own_findings():
+            state[OWN_KEY] = {"findings": findings}
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
         peers = await self._fleet.beat(state, idle=self._idle())

@@ -1,7 +1,10 @@
 """What the result of a test delivery means, what to check, and what would happen to a job."""
 
+import re
+
 from relay.model.delivery import Answer, Delivered, ErrorClass, Gone, Outcome, Refused, Result, Unauthorized
 from relay.model.destination import Auth, AwsIdentity, AzureIdentity, GoogleIdentity
+from relay.rules.condition import LastError
 
 _FAULTS = {
     ErrorClass.DNS: "This machine cannot resolve the host: check the host in `url`, and the resolver.",
@@ -17,6 +20,9 @@ _FAULTS = {
     ErrorClass.DEADLINE: "The receiver takes longer than `deadline_s`: it should store the job, answer, and do slow "
     "work afterwards.",
 }
+_BY_CLASS = {each.value: sentence for each, sentence in _FAULTS.items()}
+# The detail of a response begins with its status.
+_STATUS = re.compile(r"[1-5][0-9]{2}\b")
 _SIGNATURE = (
     "The receiver does not accept the signature or the credentials: it needs a secret of this destination, the body as "
     "it arrives, and a clock that is at most 5 minutes off. Check `headers` too."
@@ -49,6 +55,19 @@ def advice(result: Result, outcome: Outcome, method: str = "POST", auth: Auth | 
     """Returns what the result means, and what would happen to a job with this result."""
     meaning = "" if isinstance(outcome, Delivered) else _meaning(result, method, auth)
     return f"{meaning} {_consequence(outcome)}".strip()
+
+
+def remedy_for(error: LastError | str | None) -> str:
+    """Returns what to check after a stored error, or after its detail alone, as a part of a sentence."""
+    detail = error.detail if isinstance(error, LastError) else error or ""
+    if status := int(found[0]) if (found := _STATUS.match(detail)) else None:
+        if status in {401, 403}:
+            return "check that the receiver has this destination's secret, then its credentials and clock"
+        meaning = (_STATUSES.get(status) or _CLASSES.get(status // 100, "")).format(method="such request")
+    else:
+        meaning = _BY_CLASS.get(error.error_class, "") if isinstance(error, LastError) else ""
+    meaning = meaning.replace("This machine", "A replica").replace(": ", "; ").rstrip(".") or "Repair the receiver"
+    return meaning[0].lower() + meaning[1:]
 
 
 def probe_advice(result: Result, auth: Auth | None = None) -> str:

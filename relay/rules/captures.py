@@ -1,13 +1,13 @@
 """Who gets the events of a captured table, and what is wrong with it."""
 
 import json
-import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from relay.model.capture import EVENTS, FAULT_DESTINATION, Capture, CaptureDefinition, CaptureProblem, CaptureSnapshot
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.rules.topics import matches
+from relay.text.commands import shell_word
 from relay.text.counts import counted
 
 
@@ -77,10 +77,5 @@ def reworded(capture: Capture, change: Callable[[str], str]) -> Capture:
 
 def snapshot_command(table: str, destination: str | None = None) -> str:
     """Returns the command for a snapshot, for a shell."""
-    only = "" if destination is None else f" --destination {_word(destination, 'NAME')}"
-    return f"relay capture snapshot {_word(table, 'TABLE')}{only}"
-
-
-def _word(text: str, placeholder: str) -> str:
-    """A backtick would end the command in its sentence, and a terminal gets other characters escaped."""
-    return shlex.quote(text) if text.isprintable() and "`" not in text else placeholder
+    only = "" if destination is None else f" --destination {shell_word(destination, 'NAME')}"
+    return f"relay capture snapshot {shell_word(table, 'TABLE')}{only}"

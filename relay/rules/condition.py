@@ -23,7 +23,7 @@ _WORST_LAST: tuple[Breaker, ...] = ("closed", "half_open", "open", "held")
 
 @dataclass(frozen=True, slots=True)
 class LastError:
-    """The newest failed attempt of the last 10 min. `trace_id` is None if the attempt was not traced."""
+    """A failed attempt. `trace_id` is None if it was not traced."""
 
     at: datetime
     error_class: str
@@ -36,7 +36,8 @@ class Condition:
     """What the `replicas` that send to a destination know of it.
 
     `breaker` is the worst state of their circuit breakers, and `affected` replicas have it. The first of these sends
-    its next request in `wait_s`. Due jobs wait for the `limit`, if there is one. If it is `asleep`, no replica is
+    its next request in `wait_s`. `error` is their newest of the last 10 minutes.
+    Due jobs wait for the `limit`, if there is one. If it is `asleep`, no replica is
     connected, but one that has the destination visits the database.
     """
 

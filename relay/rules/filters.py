@@ -8,6 +8,7 @@ compared as exact decimals.
 import json
 import operator
 import re
+from collections.abc import Container, Mapping
 from decimal import Decimal
 from typing import Any, NoReturn
 
@@ -38,6 +39,21 @@ def evaluate(payload_filter: Filter, body: bytes) -> bool | None:
 def rejects(payload_filter: Filter | None, body: bytes) -> bool:
     """Whether a job with this payload is not to be sent. One that cannot be evaluated is sent."""
     return payload_filter is not None and evaluate(payload_filter, body) is False
+
+
+def may_pass(payload_filter: Filter, known: Mapping[str, object], unknown: Container[str | int]) -> bool:
+    """Whether an object can pass that has the `known` values, and any values at the `unknown` keys."""
+
+    def possible(predicate: Predicate) -> set[bool]:
+        if not isinstance(predicate, Junction):
+            is_unknown = not predicate.path or predicate.path[0] in unknown
+            return {True, False} if is_unknown else {_holds(predicate, dict(known))}
+        parts = [possible(each) for each in predicate.parts]
+        combine = all if predicate.kind == "all" else any
+        results = {combine(map(min, parts)), combine(map(max, parts))}
+        return {not each for each in results} if predicate.kind == "not" else results
+
+    return True in possible(payload_filter.predicate)
 
 
 def _holds(predicate: Predicate, payload: object) -> bool:

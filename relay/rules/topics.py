@@ -5,6 +5,21 @@ from collections.abc import Iterable
 
 # The function outbox.is_event_topic has the same rule.
 _EVENT_TOPIC = re.compile(r"relay\.((backfill|destination|endpoint|entity|job|replay)\.|operation$)")
+#: The events that exist; docs/operate/events.md describes them.
+EVENT_TOPICS = (
+    "relay.job.dead",
+    "relay.destination.paused",
+    "relay.destination.resumed",
+    "relay.destination.failing",
+    "relay.destination.recovered",
+    "relay.entity.blocked",
+    "relay.endpoint.failing",
+    "relay.endpoint.recovered",
+    "relay.endpoint.disabled",
+    "relay.replay.finished",
+    "relay.backfill.finished",
+    "relay.operation",
+)
 
 
 def is_event_topic(topic: str) -> bool:

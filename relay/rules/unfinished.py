@@ -13,6 +13,8 @@ class Counts(NamedTuple):
     due: int = 0
     oldest_due_age_s: float | None = None
     later: int = 0
+    retrying: int = 0
+    scheduled: int = 0
     running: int = 0
     blocked: int = 0
     blocked_more: bool = False
@@ -24,10 +26,13 @@ def counts(jobs: Iterable[Unfinished], *, cap: int) -> dict[str, Counts]:
     for name, own in _by_destination(jobs).items():
         ages_s = [job.due_for_s for job in own if job.due_for_s is not None]
         statuses = [job.status for job in own]
+        later = [job.has_attempts for job in own if job.status == "pending" and job.due_for_s is None]
         found[name] = Counts(
             due=min(cap, len(ages_s)),
             oldest_due_age_s=max(ages_s, default=None),
-            later=min(cap, statuses.count("pending") - len(ages_s)),
+            later=min(cap, len(later)),
+            retrying=min(cap, sum(later)),
+            scheduled=min(cap, len(later) - sum(later)),
             running=min(cap, statuses.count("running")),
             blocked=min(cap, statuses.count("blocked")),
             blocked_more=statuses.count("blocked") >= cap,

@@ -36,6 +36,8 @@ class Loop:
         self.succeeded_s = -math.inf
         #: Why the last step could not use the database, and the database's message; None if it could.
         self.fault: tuple[Fault, str] | None = None
+        #: Since when all steps have failed, for whatever reason, and the last message; None after a success.
+        self.failure: tuple[float, str] | None = None
         self._step = step
         self._rng = rng
         self._woken = asyncio.Event()
@@ -99,6 +101,7 @@ class Loop:
         try:
             pause_s = await self._step()
         except CONFLICTS as conflict:
+            self._note_failure(conflict)
             event(logging.INFO, "conflict", loop=self.name, why=_first_line(conflict))
             return self._rng.uniform(0.05, 0.15)
         except Exception as error:  # noqa: BLE001 - a bug in one loop must not end the replica
@@ -106,12 +109,18 @@ class Loop:
         if self.fault is not None:
             event(logging.INFO, "database_back", loop=self.name, after=self.fault[0])
             self.fault = None
-        self.succeeded_s = time.monotonic()
+        self.succeeded_s, self.failure = time.monotonic(), None
         return pause_s
+
+    def _note_failure(self, error: Exception) -> bool:
+        """Returns whether the previous step did not fail in the same way."""
+        before, why = self.failure, _first_line(error)
+        self.failure = before[0] if before else time.monotonic(), why
+        return before is None or before[1] != why
 
     def _failed(self, error: Exception) -> float:
         """Logs why a step failed; returns the seconds until the next try."""
-        why = _first_line(error)
+        why, differs = _first_line(error), self._note_failure(error)
         if lack := ShortageError("memory") if lacks_memory(error) else shortage(error):
             shortages.report(lack)
             return _SHORTAGE_PAUSE_S
@@ -131,9 +140,13 @@ class Loop:
                 advice = "run `relay check`, which names the missing grants"
                 event(logging.ERROR, "privilege_missing", loop=self.name, why=why, advice=advice)
         else:
-            event(logging.ERROR, "loop_crashed", loop=self.name, fault=error)
-            return _BUG_PAUSE_S
+            return self._crashed(error, logs=differs)
         return self._next_pause_s()
+
+    def _crashed(self, error: Exception, *, logs: bool) -> float:
+        if logs:
+            event(logging.ERROR, "loop_crashed", loop=self.name, fault=error)
+        return _BUG_PAUSE_S
 
     def _is_new(self, fault: Fault, why: str) -> bool:
         """Records a fault, and returns whether it is new since the last step. Only a new fault is logged."""

@@ -16,7 +16,9 @@ from relay.pipeline.junction import Junction
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.slots import SharedSlots
 from relay.rules.fair_slots import FairSlots
+from relay.rules.reported import OwnFindings
 from relay.rules.tenant_slots import TenantSlots
+from relay.runtime.failure_log import FailureLog
 from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
@@ -49,6 +51,9 @@ class Process:
         self.destinations = ServedDestinations(destinations)
         #: The names of the destinations that are skipped, because their configuration is invalid.
         self.skipped: frozenset[str] = settings.destination_names() - self.destinations.keys()
+        #: What is wrong with this replica itself. It tells each database.
+        self.findings = OwnFindings()
+        self.failure_log = FailureLog()
         self.senders = senders
         #: With several databases, each has a tally of its own, and this one counts only lost events.
         self.tally = Tally(self.destinations)

@@ -48,6 +48,7 @@ class Reloader:
         self._requested = False
         self._refused_why: str | None = None
         self._skipped: Mapping[str, str] = configuration.settings.broken_destinations()
+        replica.note_configuration(None, self._skipped)
 
     def request(self) -> None:
         """Makes the next step reload the configuration even if it has not changed."""
@@ -84,7 +85,8 @@ class Reloader:
             event(logging.INFO, "configuration_read", changed=changed, needs_restart=restart)
             # The log level changes only after the event is logged, since a higher level would suppress the event.
             configure_logging(usable.log.level, usable.log.format)
-        self._refused_why, self._replica.outdated = None, False
+        self._refused_why = None
+        self._replica.note_configuration(None, self._skipped)
 
     async def _renew_secrets(self) -> None:
         """Reads the secrets of the configuration in use again.
@@ -124,4 +126,5 @@ class Reloader:
     def _refuse(self, why: str, *, requested: bool) -> None:
         if requested or why != self._refused_why:
             event(logging.ERROR, "configuration_refused", why=why, advice="the previous configuration stays in use")
-        self._refused_why, self._replica.outdated = why, True
+        self._refused_why = why
+        self._replica.note_configuration(why, self._skipped)

@@ -5,6 +5,7 @@ is decided here: the replica neither starts nor is ready without it, and never s
 """
 
 import asyncio
+import time
 from collections.abc import Callable, Mapping, Sequence
 
 from relay.config import Settings
@@ -12,7 +13,7 @@ from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
 from relay.model.destination import Destination
 from relay.model.loop import LoopName
-from relay.model.sleep import Rest
+from relay.model.sleep import Rest, Sighting
 from relay.runtime.handover import Handover
 from relay.runtime.loop import Loop
 from relay.runtime.outbox.registry import report_differences
@@ -24,6 +25,7 @@ from relay.runtime.sources import sources
 from relay.runtime.startup import STARTUP_S, open_pool, retried, usable_schema
 from relay.telemetry.sources import Sources
 from relay.telemetry.tally import Gauge, Tally
+from relay.text.counts import some_of
 
 
 class Replica:
@@ -102,6 +104,18 @@ class Replica:
                 each.doubt()
         self.process.loops.wake(LoopName.DATABASES)
 
+    def note_configuration(self, refused_why: str | None, skipped: Mapping[str, str]) -> None:
+        """Records why the configuration on disk was refused, if it was, and which destinations are skipped."""
+        self.outdated = refused_why is not None
+        cause = f"the configuration of {some_of(sorted(skipped))} is invalid, and not in use" if skipped else None
+        if refused_why is not None:
+            # The error may name one of several databases, which the others must not learn of.
+            why = "" if self._several else f" ({refused_why.splitlines()[0]})"
+            cause = f"a changed configuration is invalid, so the previous one stays in use{why}"
+        if self.process.findings.note("configuration_refused", cause, time.time()) and self.started:
+            for each in self._databases.by_name.values():
+                each.report()
+
     def wake(self, name: str) -> bool:
         """Looks for the jobs of a database at once, or has another replica do so. Returns whether the name is known."""
         if (served := self._databases.by_name.get(name)) is None:
@@ -121,6 +135,10 @@ class Replica:
     def gauges(self, name: str) -> Sequence[Gauge]:
         """The latest sample of a database."""
         return served.gauges if (served := self._databases.by_name.get(name)) else ()
+
+    def sighting(self, name: str) -> Sighting:
+        """What the replica last found in a sleeping database."""
+        return served.sighting if (served := self._databases.by_name.get(name)) else Sighting()
 
     @property
     def stopping(self) -> bool:

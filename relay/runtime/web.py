@@ -50,6 +50,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
         AdminService,
         replica=process.locked_by,
         destinations=process.destinations,
+        generation=lambda: process.settings.registry.generation,
         local=local,
         viewer_payloads=web.viewer_payloads,
         endpoints=process.endpoint_policy,
@@ -57,7 +58,8 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     )
     sleeper = None
     if settings.database.sleeps:
-        sleeper = SleepView(replica.rest, replica.gauges, replica.wake, process.destinations, cap_of_each)
+        known = replica.rest, replica.gauges, replica.sighting
+        sleeper = SleepView(*known, replica.wake, process.destinations, cap_of_each)
     async with local.recording(), contextlib.AsyncExitStack() as stack:
         served: AdminService | Services
         if settings.databases.is_present or settings.database.sleeps:

@@ -382,12 +382,17 @@ INSTRUMENTS = (
         of_others=_age_unless_paused,
     ),
     _sampled("relay.backlog.later", "{job}", _DESTINATION, "Jobs that wait for a retry or for their run_at."),
+    _sampled("relay.backlog.retrying", "{job}", _DESTINATION, "Jobs that wait for a retry."),
+    _sampled("relay.backlog.scheduled", "{job}", _DESTINATION, "Jobs that wait for their run_at."),
     _sampled("relay.backlog.blocked", "{job}", _DESTINATION, "Jobs that wait for an earlier job of their entity."),
     _sampled("relay.dead.letters", "{job}", _DESTINATION, "Dead letters."),
     _sampled("relay.lanes.blocked", "{lane}", _REASON, "Blocked lanes with waiting jobs, by reason."),
     _sampled("relay.lanes.waiting", "{job}", _REASON, "Jobs that wait in blocked lanes, by reason."),
     _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks a lane, by reason."),
     _sampled("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
+    _sampled(
+        "relay.destination.failing", "", _DESTINATION, "1 while jobs wait, and its last attempts have all failed."
+    ),
     _passing("relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."),
     _sampled("relay.jobs.unrouted", "{job}", (), "Jobs that wait for a subscriber, or for their routing."),
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),

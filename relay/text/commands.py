@@ -1,6 +1,7 @@
-"""Makes the commands that a sentence suggests work on one of several databases."""
+"""The commands that a sentence suggests: their words, and their option for one of several databases."""
 
 import re
+import shlex
 from collections.abc import Sequence
 
 _COMMAND = re.compile(r"`relay ([a-z][^`]*)`")
@@ -9,6 +10,11 @@ _AS_WRITTEN = re.compile(r"(run|portal|status|endpoint -h|migrate --sql|endpoint
 # These bring all databases to the same state, which whoever works on all of them wants.
 _ON_ALL = re.compile(r"(sync|pause|resume|endpoint rekey)\b")
 _ALSO_ON_ALL = re.compile(r"(migrate|check|job list|dead list|endpoint list)\b")
+
+
+def shell_word(text: str, placeholder: str) -> str:
+    """Returns a text as one word of a command, or the placeholder if a sentence or a terminal would change it."""
+    return shlex.quote(text) if text.isprintable() and "`" not in text else placeholder
 
 
 def on_database(sentence: str, name: str, *, among_all: bool = False) -> str:

@@ -162,6 +162,15 @@ groups:
         annotations:
           summary: Vacuum of the job table{{ with $labels.database }} in database {{ . }}{{ end }} is held back{{ with $labels.holder }} by {{ . }}{{ end }}, so claims get slower; end the transaction or drop the slot, with the statement that `relay status` prints
 
+      - alert: RelayDestinationFailing
+        # A status such as 401 opens no circuit breaker, and a job that waits for its retry is not due.
+        expr: max by (namespace, job, database, destination) (relay_destination_failing) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: No attempt for {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} succeeds, and its jobs wait; `relay status` has the error
+
       - alert: RelayBreakerOpen
         expr: max by (namespace, job, destination) (relay_breaker_state{reason=~"half_open|open"}) > 0
         for: 5m

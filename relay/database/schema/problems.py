@@ -83,11 +83,16 @@ async def sequence_problems(source: Database | Transaction) -> list[Problem]:
     ]
 
 
+async def stopping_problems(source: Database | Transaction) -> list[str]:
+    """Returns a sentence for each problem in the catalog that stops a replica. Needs no privilege."""
+    return [each.sentence for each in await _found(source, "problems") if each.stops]
+
+
 async def add_problems(comparison: Comparison, source: Database | Transaction) -> Comparison:
     """Returns the comparison, marked as not usable if a problem stops a replica."""
     if not comparison.usable:
         return comparison
-    stopping = [each.sentence for each in await _found(source, "problems") if each.stops]
+    stopping = await stopping_problems(source)
     stopping = stopping or [each.sentence for each in await sequence_problems(source) if each.stops]
     return replace(comparison, sentence="; ".join(stopping), usable=False) if stopping else comparison
 

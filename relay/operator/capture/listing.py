@@ -22,13 +22,16 @@ class CaptureList:
     @property
     def about_faulty_jobs(self) -> str | None:
         """What to do about them, or None if there are none."""
-        if not self.faulty_jobs:
-            return None
-        return (
-            f"{FAULT_DESTINATION} has {counted(self.faulty_jobs, 'job', cap=FAULTS_COUNTED)} of rows whose key or "
-            f"tenant is unusable, or that cannot be sent whole: `relay job list --destination {FAULT_DESTINATION}` "
-            "shows them; correct the cause, send a snapshot, and cancel them"
-        )
+        return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
+
+
+def about_faulty_jobs(jobs: int, *, cap: int) -> str:
+    """Returns what to do about so many jobs at the destination capture-fault."""
+    return (
+        f"{FAULT_DESTINATION} has {counted(jobs, 'job', cap=cap)} of rows whose key or tenant is unusable, or that "
+        f"cannot be sent whole: `relay job list --destination {FAULT_DESTINATION}` shows them; correct the cause, send "
+        f"a snapshot, and cancel them with `relay job cancel --destination {FAULT_DESTINATION}`"
+    )
 
 
 async def list_captures(database: Database) -> CaptureList:

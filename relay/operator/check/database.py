@@ -1,7 +1,6 @@
 """Checks whether a replica could use the database: its schema, the privileges, the clocks and LISTEN."""
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Literal
 
 from relay.config import Settings, database_file_faults
 from relay.database.connection import notifications
@@ -15,8 +14,10 @@ from relay.database.store import clock
 from relay.errors import DatabaseUnavailableError
 from relay.model.destination import Destination
 from relay.operator.check.deployment import check_deployment
-from relay.operator.check.verdict import Verdict
 from relay.operator.check.login import check_login
+from relay.operator.check.verdict import Verdict
+from relay.operator.findings.of_databases import unavailable
+from relay.operator.findings.of_outbox import of_tables
 
 REACHABLE = Verdict("database", "ok", "reachable")
 _DIFFERENCE = "schema difference"
@@ -36,11 +37,11 @@ async def check_database(
     try:
         schema = await compare(settings.database.current_dsn())
     except DatabaseUnavailableError as error:
-        yield Verdict("database", "fault", "; ".join([_one_line(error), *database_file_faults(settings)]))
+        yield _unavailable(settings, "database", "; ".join([_one_line(error), *database_file_faults(settings)]))
         return
     except STANDBY:
         server = server_name(settings.database.current_dsn())
-        yield Verdict("database", "fault", f"{server} is a standby, which is read-only: {STANDBY_ADVICE}")
+        yield _unavailable(settings, "database", f"{server} is a standby, which is read-only: {STANDBY_ADVICE}")
         return
     except PRIVILEGE_MISSING as error:
         yield REACHABLE
@@ -52,10 +53,10 @@ async def check_database(
         yield Verdict("database", "warning", sentence)
     for verdict in check_login(settings.database):
         yield verdict
-    level: Literal["ok", "warning", "fault"] = "fault" if not schema.usable else "ok"
-    yield Verdict("schema", "warning" if schema.usable and schema.verdict != "same" else level, schema.sentence)
     if not schema.usable:
+        yield _unavailable(settings, "schema", schema.sentence)
         return
+    yield Verdict("schema", "ok" if schema.verdict == "same" else "warning", schema.sentence)
     if compare_schema and schema.verdict != "same":
         yield Verdict(_DIFFERENCE, "warning", "not checked: the database does not have this version's schema")
     compare_schema = compare_schema and schema.verdict == "same"
@@ -139,8 +140,13 @@ def _clocks(offset_s: float) -> Verdict:
     )
 
 
+def _unavailable(settings: Settings, subject: str, sentence: str) -> Verdict:
+    return Verdict(subject, "fault", sentence, (unavailable(settings.database.name, sentence),))
+
+
 def _problem(found: Problem) -> Verdict:
-    return Verdict("tables", "fault" if found.fault else "warning", found.sentence)
+    findings = (of_tables(found.sentence),) if found.stops else ()
+    return Verdict("tables", "fault" if found.fault else "warning", found.sentence, findings)
 
 
 async def _differences(database: Database) -> list[Verdict]:

@@ -1,39 +1,48 @@
 """Checks the configuration against what is deployed: the registry, the running replicas, and the endpoints."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 
 from relay.config import Settings
 from relay.database.connection.pool import Database
-from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.errors import ConfigError
 from relay.model.destination import Destination
+from relay.model.finding import Code, Finding
 from relay.operator.backfill_state import Backfill, all_backfills
 from relay.operator.check.captures import check_captures
+from relay.operator.check.findings import with_the_rest
 from relay.operator.check.verdict import Verdict
 from relay.operator.endpoints import checkup
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import examine
 from relay.operator.registry import Destinations, RegisteredDestination
-from relay.rules.fingerprints import described
+from relay.rules import census
 
 
 async def check_deployment(
     database: Database, settings: Settings, destinations: tuple[Destination, ...]
 ) -> list[Verdict]:
-    """Compares the configuration with the registry and the running replicas."""
+    """Compares the configuration with the registry and the running replicas, and adds the findings."""
     registry = Destinations(database)
     registered, names = await registry.registered(), settings.destination_names()
     ignored = await registry.ignored_rules(destinations)
-    tenants = await checkup.of_deliveries(database) if settings.endpoints.is_present else []
-    return [
-        _registry(registered, destinations, names),
-        *_unserved(registered, await registry.served(), settings),
+    status = await examine(database, Expected.by(settings))
+    tenants = status.endpoints if settings.endpoints.is_present else None
+    verdicts = [
+        _registry(registered, destinations, names, status.findings),
+        *_unserved(registered, await registry.served(), settings, status.findings),
         *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
         *([Verdict("replicas", "warning", ignored)] if ignored else []),
-        *await _disagreements(database),
         *await _endpoints(database, settings),
-        *(Verdict("tenants", level, sentence) for level, sentence in tenants),
-        *await check_captures(database),
+        *([Verdict("tenants", "ok", census.line(tenants.counts))] if tenants else []),
+        *await check_captures(database, destinations),
         *await _two_phase(database, settings),
     ]
+    # The checks of the tables have reported these.
+    return list(with_the_rest(verdicts, [each for each in status.findings if each.code != "tables_unusable"]))
+
+
+def _among(findings: Sequence[Finding], code: Code, subjects: Container[str]) -> tuple[Finding, ...]:
+    return tuple(each for each in findings if each.code == code and each.subject in subjects)
 
 
 async def _two_phase(database: Database, settings: Settings) -> list[Verdict]:
@@ -51,14 +60,17 @@ async def _endpoints(database: Database, settings: Settings) -> list[Verdict]:
     except ConfigError:  # already reported as a fault of the configuration
         return []
     if policy is None:
-        verdicts = await checkup.without_section(database)
+        results = await checkup.without_section(database)
     else:
-        verdicts = await checkup.with_section(database, policy, generation=settings.registry.generation)
-    return [Verdict("endpoints", level, sentence) for level, sentence in verdicts]
+        results = await checkup.with_section(database, policy, generation=settings.registry.generation)
+    return [Verdict("endpoints", level, sentence) for level, sentence in results]
 
 
 def _registry(
-    registered: Sequence[RegisteredDestination], destinations: Sequence[Destination], names: frozenset[str]
+    registered: Sequence[RegisteredDestination],
+    destinations: Sequence[Destination],
+    names: frozenset[str],
+    findings: Sequence[Finding],
 ) -> Verdict:
     known = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
     wanted = {d.name: (set(d.topics), d.on_dead) for d in destinations}
@@ -74,11 +86,14 @@ def _registry(
     ]
     if not differences:
         return Verdict("registry", "ok", "matches the configuration")
-    return Verdict("registry", "warning", "; ".join(differences))
+    return Verdict("registry", "warning", "; ".join(differences), _among(findings, "destination_unregistered", wanted))
 
 
 def _unserved(
-    registered: Sequence[RegisteredDestination], served: set[str] | None, settings: Settings
+    registered: Sequence[RegisteredDestination],
+    served: set[str] | None,
+    settings: Settings,
+    findings: Sequence[Finding],
 ) -> Iterator[Verdict]:
     """The registered destinations that no live or visiting replica has; `served` is None without such a replica.
 
@@ -87,28 +102,25 @@ def _unserved(
     """
     active = [each for each in registered if not each.retired]
     if served is None:
+        none = _among(findings, "no_replica", {"replicas"})
         if settings.database.name:
             advice = "if replicas run, the event database_unserved in their log says why"
-            yield Verdict("served", "warning", f"no replica serves this database, so its jobs wait; {advice}")
+            yield Verdict("served", "warning", f"no replica serves this database, so its jobs wait; {advice}", none)
         elif active or settings.endpoints.is_present:
-            yield Verdict("served", "warning", "no replica is running, so jobs wait until `relay run` starts one")
+            yield Verdict("served", "warning", "no replica is running, so jobs wait until `relay run` starts one", none)
         return
     configured = settings.destination_names()
+    unserved = {each.subject: (each,) for each in findings if each.code == "destination_unserved"}
     for each in active:
         if each.name in served:
             continue
         waiting = f"{each.name} is registered, but no running replica has it, so its jobs wait"
+        found = unserved.get(each.name, ())
         if each.name in configured:
-            yield Verdict("served", "warning", f"{waiting} until a replica starts with this configuration")
+            yield Verdict("served", "warning", f"{waiting} until a replica starts with this configuration", found)
         else:
             advice = f"deploy it again, or stop routing to it with `relay sync --retire {each.name}`"
-            yield Verdict("served", "warning" if each.paused else "fault", f"{waiting}: {advice}")
-
-
-async def _disagreements(database: Database) -> list[Verdict]:
-    """Warnings, since a fault would stop the deployment that ends the disagreement."""
-    [rows] = await database.transact(FINGERPRINTS)
-    return [Verdict("replicas", "warning", f"{name}: {described(each)}") for name, each in disagreements(rows).items()]
+            yield Verdict("served", "warning" if each.paused else "fault", f"{waiting}: {advice}", found)
 
 
 def _unfinished(backfill: Backfill) -> Verdict:

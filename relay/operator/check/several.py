@@ -11,8 +11,11 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, STANDBY
 from relay.database.connection.pool import Database, address, server_name
 from relay.model.destination import DATABASE_FIELD
+from relay.model.finding import Finding
 from relay.operator.check.verdict import Verdict
 from relay.operator.fan_out import Done, Duplicate, Outcome
+from relay.operator.findings.of_databases import copies, of_unread
+from relay.operator.findings.reading import sampled_jobs
 from relay.text.counts import counted
 from relay.text.times import duration
 
@@ -24,14 +27,15 @@ _MOST_KEYS = 200_000
 def coverage(settings: Settings, outcomes: Mapping[str, Outcome[list[Verdict]]]) -> dict[str, list[Verdict]]:
     """Returns the verdicts of each database; of one that was not checked, the reason."""
 
-    def found(outcome: Outcome[list[Verdict]]) -> list[Verdict]:
+    def found(name: str, outcome: Outcome[list[Verdict]]) -> list[Verdict]:
         if isinstance(outcome, Done):
             return outcome.result
         if isinstance(outcome, Duplicate):
-            return [Verdict("database", "warning", outcome.sentence)]
-        return [Verdict("database", "fault", "; ".join([str(outcome.error), *database_file_faults(settings)]))]
+            return [Verdict("database", "warning", outcome.sentence, (of_unread(name, outcome),))]
+        sentence = "; ".join([str(outcome.error), *database_file_faults(settings)])
+        return [Verdict("database", "fault", sentence, (of_unread(name, outcome),))]
 
-    return {name: found(each) for name, each in outcomes.items()}
+    return {name: found(name, each) for name, each in outcomes.items()}
 
 
 @dataclass(slots=True)
@@ -43,7 +47,7 @@ class _Server:
 
 
 class Survey:
-    """Collects the servers and the newest idempotency keys of the databases."""
+    """Collects the servers, the newest idempotency keys and some jobs of the databases."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -52,6 +56,7 @@ class Survey:
         self._owners: dict[tuple[str, str], str] = {}
         self._collisions: dict[str, Verdict] = {}
         self._with_list: list[str] = []
+        self._sampled_jobs: dict[str, frozenset[int]] = {}
 
     async def add(self, section: DatabaseSection) -> None:
         """Reads one database. It adds nothing if a replica could not use it, which the other checks report."""
@@ -61,6 +66,7 @@ class Survey:
                 section.current_dsn, name="relay check", pool_size=1, prepared_statements=False
             ) as database:
                 [row], newest = await database.transact(("server_connections", {}), ("newest_keys", keys))
+                self._sampled_jobs[section.name] = await sampled_jobs(database)
             server = self._servers.setdefault(row.started_at, _Server(server_name(section.current_dsn()), row.allowed))
             server.databases += 1
             server.replicas = max(server.replicas, row.replicas)
@@ -71,7 +77,15 @@ class Survey:
 
     def verdicts(self) -> list[Verdict]:
         """Returns what the databases that were added show together."""
-        return [*self._connections(), *self._kept_awake(), *(each for _, each in sorted(self._collisions.items()))]
+        collisions = [each for _, each in sorted(self._collisions.items())]
+        return [*self._connections(), *self._kept_awake(), *self._copies(), *collisions]
+
+    def _copies(self) -> Iterator[Verdict]:
+        """One verdict for the databases that are copies of each other."""
+        by_sentence: dict[str, list[Finding]] = {}
+        for _, each in sorted(copies(self._sampled_jobs).items()):
+            by_sentence.setdefault(each.sentence, []).append(each)
+        return (Verdict("copy", "warning", sentence, tuple(found)) for sentence, found in by_sentence.items())
 
     def _has_list(self, section: DatabaseSection) -> bool:
         """Whether the list's query runs in this database, which should sleep. Only the addresses are compared."""

@@ -1,4 +1,4 @@
-"""The part of `relay check` that compares the section `endpoints` with the database, and counts the endpoints."""
+"""The part of `relay check` that compares the section `endpoints` with the database."""
 
 from collections.abc import Sequence
 from typing import Literal
@@ -7,16 +7,13 @@ from relay.config.keyring import Keyring
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.endpoint import EndpointPolicy
-from relay.operator.endpoint_summary import summary
 from relay.operator.endpoints import catalogue
-from relay.operator.traffic import recent
-from relay.rules.census import line
 from relay.text.counts import counted
 
-Verdict = tuple[Literal["ok", "warning", "fault"], str]
+Result = tuple[Literal["ok", "warning", "fault"], str]
 
 
-async def without_section(database: Database) -> list[Verdict]:
+async def without_section(database: Database) -> list[Result]:
     """Returns a fault if jobs are routed to endpoints, which a replica with this configuration would not send."""
     [setting] = await database.transact(("endpoint_setting", {}))
     if not any(row.enabled for row in setting):
@@ -28,22 +25,13 @@ async def without_section(database: Database) -> list[Verdict]:
     return [("fault", sentence)]
 
 
-async def with_section(database: Database, policy: EndpointPolicy, *, generation: int) -> list[Verdict]:
-    """Returns a verdict on the catalogue, and one on the keys."""
+async def with_section(database: Database, policy: EndpointPolicy, *, generation: int) -> list[Result]:
+    """Returns a result for the catalogue, and one for the keys."""
     setting, keys = await database.transact(("endpoint_setting", {}), ("endpoint_keys", {}))
     return [await _catalogue(database, policy, setting, generation), _keys(keys, Keyring(policy.keys).ids)]
 
 
-async def of_deliveries(database: Database) -> list[Verdict]:
-    """Counts the endpoints. An outage is a warning, since a fault would stop the deployment that ends it."""
-    [attempts] = await database.transact(("traffic_recent", {}))
-    found = await summary(database, recent(attempts))
-    counts: Verdict = ("ok", line(found.counts))
-    warnings: list[Verdict] = [("warning", each) for each in (found.proxy_down, found.outage) if each]
-    return [counts, *warnings]
-
-
-async def _catalogue(database: Database, policy: EndpointPolicy, setting: Sequence[Row], generation: int) -> Verdict:
+async def _catalogue(database: Database, policy: EndpointPolicy, setting: Sequence[Row], generation: int) -> Result:
     if sentence := await catalogue.obstacle(database, policy, generation=generation):
         return "fault", f"`relay sync` would refuse: {sentence}"
     if not setting:
@@ -56,7 +44,7 @@ async def _catalogue(database: Database, policy: EndpointPolicy, setting: Sequen
     return "ok", f"the catalogue of {counted(len(policy.topics), 'topic')} matches the configuration"
 
 
-def _keys(counts: Sequence[Row], ids: Sequence[str]) -> Verdict:
+def _keys(counts: Sequence[Row], ids: Sequence[str]) -> Result:
     if missing := [row for row in counts if row.key_id not in ids]:
         number, keys = sum(row.endpoints for row in missing), ", ".join(row.key_id for row in missing)
         return "fault", (

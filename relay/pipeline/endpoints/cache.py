@@ -27,6 +27,8 @@ _KEPT_S = 60.0
 _BUSY_IN_A_TRIM = 200
 # Thousands of endpoints may lack the same key, so the log names only one of them in this time.
 _LOGGED_EVERY_S = 60.0
+# The scout comes back to an endpoint with due jobs within this time, so after it the last failure counts no more.
+_UNUSABLE_S = 60.0
 
 _filter = functools.lru_cache(maxsize=256)(functools.partial(checked_filter, in_force=True))
 
@@ -61,6 +63,7 @@ class EndpointCache:
         self._used_s: OrderedDict[str, float] = OrderedDict()
         self._probing: set[str] = set()
         self._logged_s = -math.inf
+        self._last_unusable = -math.inf, ""
         #: How often an endpoint had due jobs and could not be used, since the start.
         self.unusable = 0
 
@@ -74,6 +77,12 @@ class EndpointCache:
     def probes(self) -> int:
         """How many endpoints wait for their probe here, or for its answer."""
         return sum(map(self._is_busy, self._probing))
+
+    @property
+    def unusable_why(self) -> str | None:
+        """Why an endpoint with due jobs could not be used lately."""
+        at_s, why = self._last_unusable
+        return why if time.monotonic() - at_s < _UNUSABLE_S else None
 
     def add(self, endpoints: Iterable[StoredEndpoint]) -> list[str]:
         """Serves these endpoints, or their new versions. Returns the names of those that can be used."""
@@ -151,6 +160,7 @@ class EndpointCache:
 
     def _report(self, name: str, error: Exception, now_s: float) -> None:
         self.unusable += 1
+        self._last_unusable = now_s, f"{name}: {error}"
         if now_s - self._logged_s >= _LOGGED_EVERY_S:
             self._logged_s = now_s
             advice = "its jobs wait, and no attempt is charged; `relay check` counts the endpoints of each key"

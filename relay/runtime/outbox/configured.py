@@ -1,7 +1,7 @@
 """The pipeline's branch for the destinations of the configuration, whose limits the replicas share as a fleet."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from relay.database.store.discards import Discards
 from relay.database.store.fleet import Fleet
@@ -22,9 +22,19 @@ from relay.runtime.outbox.trunk import Trunk
 
 
 class Configured:
-    """Claims, dispatches and delivers the jobs of `Process.destinations`. `held_rows` is that of `Scout`."""
+    """Claims, dispatches and delivers the jobs of `Process.destinations`.
 
-    def __init__(self, trunk: Trunk, discards: Discards, *, held_rows: Callable[[], float]) -> None:
+    `held_rows` is that of `Scout`, and `own_findings` that of `Beat`.
+    """
+
+    def __init__(
+        self,
+        trunk: Trunk,
+        discards: Discards,
+        *,
+        held_rows: Callable[[], float],
+        own_findings: Callable[[], Sequence[object]],
+    ) -> None:
         process, loops, store = trunk.process, trunk.loops, trunk.store
         destinations, payloads = trunk.destinations, process.configured_budgets.payloads
         self._loops = loops
@@ -48,7 +58,7 @@ class Configured:
         )
         self._superseder = Superseder(discards, on_seen=self.dispatcher.on_seen)
         self._fleet = Fleet(trunk.database, destinations, name=process.locked_by, reported=trunk.reported)
-        self.beat = self._beat(trunk)
+        self.beat = self._beat(trunk, own_findings)
         claimer = Claimer(store, self.claims, on_claimed=trunk.on_claimed)
         scout = Scout(store, self.claims, fronts=Fronts(trunk.database, destinations), held_rows=held_rows)
         loops.add(LoopName.CLAIM, trunk.hold_back(payloads.counted(claimer.step)))
@@ -61,7 +71,7 @@ class Configured:
         """Tells the other replicas that this one starts no more jobs."""
         await self._fleet.leave(idle=self.claims.idle)
 
-    def _beat(self, trunk: Trunk) -> Beat:
+    def _beat(self, trunk: Trunk, own_findings: Callable[[], Sequence[object]]) -> Beat:
         return Beat(
             self._fleet,
             queues=lambda: self.dispatcher.queues,
@@ -72,6 +82,7 @@ class Configured:
             clock=trunk.clock,
             database=trunk.name,
             proxy_fault=trunk.process.senders.proxy_fault,
+            own_findings=own_findings,
             fingerprint_after_s=waking.FINGERPRINT_AFTER_S if trunk.process.settings.database.sleeps else 0.0,
         )
 

@@ -4,7 +4,8 @@ Stages do not import each other: each gets what it needs of another as a functio
 endpoints each have a branch with the first three stages. The leases and the settler serve both.
 """
 
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
@@ -21,12 +22,26 @@ from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.settle import Settler
+from relay.rules.reported import OwnFindings
 from relay.runtime.loops import Loops
 from relay.runtime.outbox.configured import Configured
 from relay.runtime.outbox.endpoints import Endpoints
 from relay.runtime.outbox.trunk import Trunk
 from relay.runtime.process import Process
+from relay.telemetry.log import without_credentials
 from relay.telemetry.tally import Tally
+
+# Jobs wait while one of these loops fails. A passing conflict or a lost connection ends sooner than this.
+_NEEDED = (
+    LoopName.SETTLE,
+    LoopName.CLAIM,
+    LoopName.SCOUT,
+    LoopName.RENEW,
+    LoopName.RECLAIM,
+    LoopName.ENDPOINT_CLAIM,
+    LoopName.ENDPOINT_SCOUT,
+)
+_FAILING_S = 5.0
 
 
 class Pipeline:
@@ -53,7 +68,9 @@ class Pipeline:
         self._name = name
         self._tally = tally
         self._traces = process.traces
+        self._failure_log = process.failure_log
         self._loops = loops
+        self._of_process, self._of_database = process.findings, OwnFindings()
         self.store = Store(
             database,
             locked_by=process.locked_by,
@@ -84,7 +101,7 @@ class Pipeline:
             settle=self._on_outcome,
             wake_scouts=self._wake_scouts,
         )
-        self.configured = Configured(trunk, self.discards, held_rows=held_rows)
+        self.configured = Configured(trunk, self.discards, held_rows=held_rows, own_findings=self._own_findings)
         budgets = process.endpoint_budgets
         self.endpoints = Endpoints(trunk, policy, sender, budgets) if policy and sender and budgets else None
 
@@ -111,6 +128,18 @@ class Pipeline:
         self.configured.dispatcher.detach(self._name)
         if self.endpoints is not None:
             self.endpoints.dispatcher.close()
+
+    def _own_findings(self) -> Sequence[object]:
+        """What this replica tells the database about itself."""
+        why = self.endpoints.cache.unusable_why if self.endpoints else None
+        self._of_database.note("endpoints_unusable", why and f"endpoints cannot be used, such as {why}", time.time())
+        self._of_database.note("replica_failing", next(self._failing_loops(), None), time.time())
+        return [*self._of_process.published(), *self._of_database.published()]
+
+    def _failing_loops(self) -> Iterator[str]:
+        for each in self._loops:
+            if each.name in _NEEDED and each.failure and time.monotonic() - each.failure[0] >= _FAILING_S:
+                yield f"the loop {each.name} fails every time ({without_credentials(each.failure[1])})"
 
     # What makes a branch look for jobs
 
@@ -156,6 +185,7 @@ class Pipeline:
 
     def _on_outcome(self, settlement: Settlement) -> None:
         self._tally.ended(settlement)
+        self._failure_log.ended(settlement)
         if self.settler.put(settlement):
             self._loops.wake(LoopName.SETTLE)
 

@@ -20,12 +20,12 @@ from relay.database.schema.migration import Comparison, judge, known_migrations
 from relay.errors import RelayError, SchemaError
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
-from relay.model.sleep import Rest
+from relay.model.sleep import Rest, Sighting
 from relay.operator.databases import identity
 from relay.rules.duplicates import oid_of
 from relay.rules.places import Server
 from relay.rules.room import Room, lack_of, remedy
-from relay.rules.serving import ANSWER_S, Refusal, Serving, Work
+from relay.rules.serving import ANSWER_S, SOON_S, Refusal, Serving, Work
 from relay.rules.visits import lacks_sync
 from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.outbox.registry import RegistryKeeper
@@ -71,7 +71,7 @@ class ServedDatabase:
             visit_s=section.visit_s if section.sleeps else math.inf,
             grace_s=max(STARTUP_S, 2 * section.connect_timeout_s) if section.sleeps else 0.0,
         )
-        self._process, self._terms, self._twins = process, terms, twins
+        self._process, self._terms, self._server, self._twins = process, terms, server, twins
         self._visitor = Visitor(process, section)
         self._reported = Reported()
         self._compared = terms.compared
@@ -120,6 +120,14 @@ class ServedDatabase:
         outbox = self.outbox
         return (outbox.maintenance.sampler.gauges if outbox else ()) or self._visitor.gauges
 
+    @property
+    def sighting(self) -> Sighting:
+        """What the replica last found in it, for the time that it sleeps."""
+        identities, lookout = self._twins.identities, self._visitor.lookout
+        if self.condition == "duplicate" and self.name in identities.of:
+            return Sighting(twin=identities.twin_of(self.name))
+        return lookout.sighting if lookout else Sighting()
+
     # What happens to it
 
     def wake(self) -> None:
@@ -133,6 +141,13 @@ class ServedDatabase:
         """See `Serving.doubt`."""
         self.machine.doubt(time.monotonic())
         self.go_on()
+
+    def report(self) -> None:
+        """Tells the database at once that the replica's own findings have changed."""
+        if self.outbox is not None:
+            self.outbox.loops.wake(LoopName.BEAT)
+        if self.machine.sleeps:
+            self.doubt()
 
     def go_on(self) -> None:
         """Lets the machine advance, for example since it has been given a place."""
@@ -207,6 +222,8 @@ class ServedDatabase:
             if await self._has_room(database, self._twins.identities.use(self.name)):
                 self.outbox = await self._build(stack, database, schema, answer)
                 self.machine.opened(time.monotonic())
+        else:
+            await self._look_out(database, answer)
 
     async def _build(
         self, stack: contextlib.AsyncExitStack, database: Database, schema: Comparison, answer: Answer
@@ -282,7 +299,17 @@ class ServedDatabase:
         self.machine.begin_question(time.monotonic())
         answer = await self._visitor.look(outbox.database)
         self.machine.drained(time.monotonic(), answer.work)
+        await self._look_out(outbox.database, answer)
         self._report_asleep()
+
+    async def _look_out(self, database: Database, answer: Answer) -> None:
+        """Reads the findings before the database sleeps, unless it wakes again soon or another one needs its place."""
+        if (lookout := self._visitor.lookout) is None:
+            return
+        if answer.work.due_in_s <= SOON_S or self._server.awake.wanted(time.monotonic()):
+            lookout.postpone()
+        elif await lookout.glance(database):
+            await lookout.read(database)
 
     def _forget(self, outbox: Outbox) -> None:
         self.outbox, self.counts = None, self.counts + outbox.counts()

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import math
+import time
 from collections.abc import Callable, Mapping
 
 from relay.config.sections import RETRIES_AT_ONCE, VISITS_AT_ONCE, DatabaseSection
@@ -10,6 +11,7 @@ from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import server_name
 from relay.errors import RelayError
 from relay.model.loop import LoopName
+from relay.operator.findings.of_databases import of_list
 from relay.rules.places import Server
 from relay.runtime.list_faults import ListFaults
 from relay.runtime.process import Process
@@ -20,6 +22,7 @@ from relay.runtime.shutdown import cancel
 
 # How long a database that leaves waits for new ones, one of which may be the same under another name.
 _SUCCESSOR_S = 5.0
+_FAULTY = "the list of databases is empty, cannot be read or has invalid rows, so databases may be missing"
 
 
 class ServedDatabases:
@@ -63,6 +66,9 @@ class ServedDatabases:
         self._follow_and_start()
         await self._process.directory.refresh()
         self._faults.report(self._process.directory)
+        # The faults themselves may name a database, which the others must not learn of.
+        cause = _FAULTY if of_list(self._process.directory) else None
+        self._process.findings.note("database_list_faulty", cause, time.time())
         self._follow_and_start()
         listed = self._process.settings.databases.listed
         return listed.every_s * self._process.rng.uniform(0.9, 1.1) if listed.is_present else math.inf

@@ -15,6 +15,7 @@ from relay.database.row import Row
 from relay.database.schema.migrate import compare
 from relay.database.schema.migration import Comparison, known_migrations
 from relay.database.statements import Parameters
+from relay.database.store.rows import as_jsonb
 from relay.errors import SchemaError
 from relay.model.sleep import Visited
 from relay.operator.databases import identity
@@ -22,6 +23,7 @@ from relay.rules import visits
 from relay.rules.serving import SOON_S, Work
 from relay.rules.shares import ALIVE_S
 from relay.runtime.process import Process
+from relay.runtime.serving.lookout import Lookout
 from relay.telemetry.tally import Gauge
 
 
@@ -65,6 +67,10 @@ class Visitor:
         #: The database's latest sample.
         self.gauges: Sequence[Gauge] = ()
         self._known: _Known | None = None
+        settings = process.settings
+        has_list = settings.databases.is_present and bool(settings.web.admin_token or settings.web.viewer_token)
+        #: Only the dashboard's list of several databases needs it.
+        self.lookout = Lookout(process, section) if has_list and section.sleeps else None
 
     async def visit(self) -> Answer:
         """Asks on a connection of its own, whose error says more than a pool's. Raises SchemaError."""
@@ -72,14 +78,27 @@ class Visitor:
             await self._compare()
             return Answer(_ALWAYS)
         async with self._session() as session:
-            began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
-            if known is None or began_s >= known.until_s:
-                [[visit], [work]] = await session.transact(("visit", parameters), ("visit_work", parameters))
-            else:
-                [[visit]] = await session.transact(("visit", parameters))
-                if visit.calm == known.calm:
-                    return self._answer(known.found, began_s)
-                [[work]] = await session.transact(("visit_work", parameters))
+            answer = await self._ask(session)
+            answered_s = time.monotonic()
+            # A database with work is about to wake, and must not wait for this.
+            lookout = self.lookout if self.lookout and self.lookout.is_due and answer.work.due_in_s > SOON_S else None
+            may_have_findings = lookout is not None and await lookout.glance(session)
+        if lookout is None:
+            return answer
+        if may_have_findings:
+            await lookout.read()
+        work, took_s = answer.work, time.monotonic() - answered_s
+        return answer._replace(work=work._replace(due_in_s=work.due_in_s - took_s, visit_in_s=work.visit_in_s - took_s))
+
+    async def _ask(self, session: Session) -> Answer:
+        began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
+        if known is None or began_s >= known.until_s:
+            [[visit], [work]] = await session.transact(("visit", parameters), ("visit_work", parameters))
+        else:
+            [[visit]] = await session.transact(("visit", parameters))
+            if visit.calm == known.calm:
+                return self._answer(known.found, began_s)
+            [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             await self._compare()
         return self._remember(visit, work, began_s)
@@ -138,7 +157,7 @@ class Visitor:
         return Answer(work, found.identity, found)
 
     def _parameters(self, *, waking: bool) -> Parameters:
-        process, name = self._process, self._section.name
+        process, name, findings = self._process, self._section.name, self._process.findings.published()
         return {
             "name": process.locked_by,
             "version": __version__,
@@ -148,6 +167,7 @@ class Visitor:
             "held_retries": process.junction.held(name, retry=True, waking=waking),
             "endpoints": process.endpoint_policy is not None,
             "tidy_s": self._tidy_s(),
+            "findings": as_jsonb(findings) if findings else None,
         }
 
     def _tidy_s(self) -> float:

@@ -1,24 +1,41 @@
 """What the overview of all databases says about each of them, and about each destination in all of them."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Literal, get_args
 
-from relay.operator.fan_out import Done, Duplicate, Outcome
+from relay.model.finding import OF_REPLICAS, Finding, worst_first
+from relay.operator.databases import Directory
+from relay.operator.fan_out import Done, Outcome
+from relay.operator.findings import of_databases
 from relay.operator.status import DestinationStatus
 from relay.text.commands import on_database
-from relay.text.counts import counted
-from relay.web.admin.attention import Remark, attention
-from relay.web.admin.links import dead_path, jobs_path
+from relay.web.admin.findings import finding_path
 from relay.web.admin.service import Overview
 from relay.web.admin.sleep import Resting, SleepView
 
 #: In the order of the list.
 State = Literal["unavailable", "awaited", "attention", "ok", "asleep"]
 STATES: tuple[State, ...] = get_args(State)
-_UNSERVED = "no replica serves this database; the event database_unserved in their log says why"
 _UNSEEN = "its visits fail or are overdue; the log of this replica says why"
+# The counts of a backlog, each with its gauge.
+_GAUGES = {
+    "due": "relay.backlog.due",
+    "retrying": "relay.backlog.retrying",
+    "scheduled": "relay.backlog.scheduled",
+    "blocked": "relay.backlog.blocked",
+    "dead": "relay.dead.letters",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Remark:
+    """A finding as one sentence, about a destination or about none. `jobs` is the path of what it counts, if any."""
+
+    destination: str | None
+    sentence: str
+    jobs: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +43,8 @@ class Backlog:
     """The unfinished jobs of configured destinations. `capped` names the counts that mean "or more"."""
 
     due: int
+    retrying: int
+    scheduled: int
     blocked: int
     dead: int
     capped: list[str]
@@ -47,9 +66,11 @@ class DatabaseSummary:
     """A database as it was `age_s` seconds ago.
 
     It is `unavailable` if it did not answer or cannot be used, and `awaited` while its answer is late. Without an
-    answer, `backlog` and `replicas` are None. The paths in `remarks` are below the database's own on the dashboard.
+    answer, `backlog` and `replicas` are None. `remarks` repeat the `findings`, except those about the replicas; their
+    paths are below the database's own on the dashboard.
 
-    `asleep` is None unless it sleeps. Then it was not asked: its counts are those of its last sample, if it has one.
+    `asleep` is None unless it sleeps. Then it was not asked: its counts are those of its last sample, if it has one,
+    and its findings those of a recent visit.
     """
 
     name: str
@@ -60,15 +81,20 @@ class DatabaseSummary:
     replicas: int | None = None
     age_s: float | None = None
     asleep: Resting | None = None
+    findings: list[Finding] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
 class DatabaseList:
-    """All databases, troubled ones first, as the replica `here` finds them. `faults` are those of their list."""
+    """All databases, troubled ones first, as the replica `here` finds them. `faults` are those of their list.
+
+    `findings` are those about the list and the configuration. Each database has its own.
+    """
 
     here: str
     faults: list[str]
     databases: list[DatabaseSummary]
+    findings: list[Finding]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,67 +107,78 @@ class Everywhere:
     backlog: Backlog
 
 
-def summary(name: str, overview: Overview, configured: Collection[str]) -> DatabaseSummary:
+def summary(name: str, overview: Overview) -> DatabaseSummary:
     """Returns the summary of a database that has answered."""
-    statuses = [each.status for each in overview.destinations]
-    remarks = ([] if overview.is_served else [Remark(None, _UNSERVED)]) + attention(overview)
-    if missing := sorted(set(configured) - {each.name for each in statuses}):
-        remarks.append(Remark(None, f"not registered: {', '.join(missing)}; run `relay sync --database {name}`"))
     destinations = [
-        DestinationSummary(each.name, each.paused_why is not None, _backlog(each, overview.cap)) for each in statuses
+        DestinationSummary(each.name, each.paused_why is not None, _backlog(each, overview.cap))
+        for each in (view.status for view in overview.destinations)
     ]
     backlog = _total([each.backlog for each in destinations])
-    state: State = "attention" if remarks else "ok"
-    return DatabaseSummary(name, state, remarks, backlog, destinations, len(overview.replicas))
+    found = DatabaseSummary(name, "ok", backlog=backlog, destinations=destinations, replicas=len(overview.replicas))
+    return _with(found, overview.findings)
 
 
 def of_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: float) -> DatabaseSummary:
-    """Returns the summary of a sleeping database from its last sample. Unseen for `overdue_s`, it is unavailable."""
+    """Returns the summary of a sleeping database, as the replica last saw it. After `overdue_s` it is unavailable."""
     if asleep.seen_age_s is None:
         return DatabaseSummary(name, "awaited", asleep=asleep)
     if asleep.seen_age_s > overdue_s:
-        return DatabaseSummary(name, "unavailable", [Remark(None, _UNSEEN)], asleep=asleep)
+        return replace(unavailable(name, _UNSEEN), asleep=asleep)
     gauges = sleeper.gauges(name)
     sample = defaultdict[str, Counter[str]](Counter, {each: Counter() for each in sleeper.configured})
     for gauge in gauges:
-        sample[gauge.destination][gauge.name] += round(gauge.value)
-    unrouted = sample.pop("", Counter())["relay.jobs.unrouted"]
+        if gauge.destination:
+            sample[gauge.destination][gauge.name] += round(gauge.value)
     cap = sleeper.cap_of_each(len(sample))
     destinations = [_sampled(each, values, cap) for each, values in sorted(sample.items())]
-    remarks = [remark for each in destinations for remark in _about_sampled(each, sample[each.name], cap)]
-    if unrouted:
-        jobs = counted(unrouted, "unrouted job", cap=sleeper.cap_of_each(1))
-        remarks.append(Remark(None, f"{jobs}: no destination subscribed to the topic", jobs_path(status="unrouted")))
     backlog = _total([each.backlog for each in destinations]) if gauges else None
-    return DatabaseSummary(name, "attention" if remarks else "asleep", remarks, backlog, destinations, asleep=asleep)
+    found = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
+    return _with(found, [each.in_database(name) for each in sleeper.sighting(name).findings])
 
 
 def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:
-    blocked, dead, due = values["relay.backlog.blocked"], values["relay.dead.letters"], values["relay.backlog.due"]
-    capped = [each for each, count in (("blocked", blocked), ("dead", dead), ("due", due)) if count >= cap]
-    backlog = Backlog(due, blocked, dead, capped, values["relay.backlog.age"] if due else None, 0.0)
+    counts = {count: values[gauge] for count, gauge in _GAUGES.items()}
+    capped = sorted(each for each, count in counts.items() if count >= cap)
+    age_s = values["relay.backlog.age"] if counts["due"] else None
+    backlog = Backlog(**counts, capped=capped, oldest_due_age_s=age_s, done_per_s=0.0)
     return DestinationSummary(name, bool(values["relay.destination.paused"]), backlog)
 
 
-def _about_sampled(each: DestinationSummary, values: Counter[str], cap: int) -> Iterator[Remark]:
-    if each.paused:
-        yield Remark(each.name, "paused")
-    if dead := each.backlog.dead:
-        yield Remark(each.name, counted(dead, "dead letter", cap=cap), dead_path(destination=each.name))
-    if orphaned := values["relay.jobs.orphaned"]:
-        yield Remark(each.name, f"retired or not registered, with {counted(orphaned, 'waiting job', cap=cap)}")
+def _with(database: DatabaseSummary, more: Iterable[Finding]) -> DatabaseSummary:
+    """Returns the summary with further findings. Those about the replicas concern all databases, and mark none."""
+    findings = worst_first([*database.findings, *more])
+    remarks = [
+        Remark(each.destination, each.sentence, finding_path(each)) for each in findings if each.code not in OF_REPLICAS
+    ]
+    state = "attention" if remarks and database.state in {"ok", "asleep"} else database.state
+    return replace(database, state=state, remarks=remarks, findings=findings)
 
 
 def of_outcome(name: str, outcome: Outcome[DatabaseSummary]) -> DatabaseSummary:
     """Returns the summary that was read, or one that says why there is none."""
-    if isinstance(outcome, Done):
-        return outcome.result
-    return unavailable(name, outcome.sentence if isinstance(outcome, Duplicate) else str(outcome.error))
+    return outcome.result if isinstance(outcome, Done) else _unread(of_databases.of_unread(name, outcome))
 
 
 def unavailable(name: str, why: str) -> DatabaseSummary:
     """Returns the summary of a database that did not answer, or cannot be used."""
-    return DatabaseSummary(name, "unavailable", [Remark(None, on_database(why, name))])
+    return _unread(of_databases.unavailable(name, why))
+
+
+def _unread(why: Finding) -> DatabaseSummary:
+    name = why.subject
+    return _with(DatabaseSummary(name, "unavailable"), [replace(why, cause=on_database(why.cause, name))])
+
+
+def listed(
+    here: str, directory: Directory, databases: Iterable[DatabaseSummary], copies: Mapping[str, Finding]
+) -> DatabaseList:
+    """Returns the list, with the findings that no single database shows."""
+    databases = [_with(each, [copies[each.name]]) if each.name in copies else each for each in databases]
+    own = of_databases.of_list(directory)
+    reported = {found.code: found for each in databases for found in each.findings if found.code in OF_REPLICAS}
+    # This replica knows more about its list than it reports.
+    findings = worst_first([*own, *(each for each in reported.values() if not own or each.code != own[0].code)])
+    return DatabaseList(here, directory.faults, troubled_first(databases), findings)
 
 
 def troubled_first(databases: Iterable[DatabaseSummary]) -> list[DatabaseSummary]:
@@ -162,20 +199,16 @@ def everywhere(databases: Iterable[DatabaseSummary]) -> list[Everywhere]:
 
 
 def _backlog(status: DestinationStatus, cap: int) -> Backlog:
-    has_stopped = {
-        "blocked": status.blocked >= cap or status.blocked_more,
-        "dead": status.dead >= cap,
-        "due": status.due >= cap,
-    }
-    capped = [name for name, stopped in has_stopped.items() if stopped]
-    return Backlog(status.due, status.blocked, status.dead, capped, status.oldest_due_age_s, status.done_per_s)
+    counts = {name: getattr(status, name) for name in _GAUGES}
+    capped = sorted(
+        name for name, count in counts.items() if count >= cap or (name == "blocked" and status.blocked_more)
+    )
+    return Backlog(**counts, capped=capped, oldest_due_age_s=status.oldest_due_age_s, done_per_s=status.done_per_s)
 
 
 def _total(parts: Sequence[Backlog]) -> Backlog:
     return Backlog(
-        due=sum(each.due for each in parts),
-        blocked=sum(each.blocked for each in parts),
-        dead=sum(each.dead for each in parts),
+        **{name: sum(getattr(each, name) for each in parts) for name in _GAUGES},
         capped=sorted({name for each in parts for name in each.capped}),
         oldest_due_age_s=max((age_s for each in parts if (age_s := each.oldest_due_age_s) is not None), default=None),
         done_per_s=sum(each.done_per_s for each in parts),

@@ -36,7 +36,7 @@ paths:
   /v1/status:
     get:
       operationId: status
-      summary: Destinations, longest-waiting entities, unrouted jobs and replicas
+      summary: Findings, destinations, longest-waiting entities, unrouted jobs and replicas
       returns: Overview
   /v1/traffic:
     get:
@@ -165,8 +165,10 @@ paths:
           schema: {enum: [expired, superseded, filtered, forbidden, no subscriber, endpoint deleted]}
         - name: due
           in: query
-          description: Only pending jobs whose time has come (`now`), or that wait for a retry or their `run_at` (`later`).
-          schema: {enum: [now, later]}
+          description: >-
+            Only pending jobs whose time has come (`now`) or has not (`later`). The latter wait for a retry (`retrying`) or
+            for their `run_at` (`scheduled`).
+          schema: {enum: [now, later, retrying, scheduled]}
         - {name: sort, in: query, description: By id instead., schema: {enum: [newest, oldest]}}
         - *limit
         - {name: cursor, in: query, description: '`cursor` of the previous page.', schema: {type: string}}

@@ -10,6 +10,7 @@ from starlette.routing import Route
 from relay.model.capture import FAULT_DESTINATION
 from relay.model.discard import ALL_REASONS, REVOCABLE_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.model.finding import STOP_ALL
 from relay.operator.capture.listing import FAULTS_COUNTED
 from relay.operator.dead_letters import leaves_out_endpoints
 from relay.operator.endpoints.scope import is_name
@@ -18,8 +19,8 @@ from relay.operator.status import Forecast
 from relay.operator.tail import WIDTH
 from relay.operator.traffic import PERIODS
 from relay.web.admin.access import Session
-from relay.web.admin.attention import attention
 from relay.web.admin.find import meanings
+from relay.web.admin.findings import codes_by_destination, troubled_first
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import jobs_path
 from relay.web.admin.params import (
@@ -70,8 +71,14 @@ class OutboxPages(Pages):
             return notice
         overview = await self._service.overview()
         steps = await self._service.traffic("1h")
+        destinations = troubled_first(overview.destinations, overview.findings)
         return self._templating.page(
-            session, "overview.html", overview=overview, remarks=attention(overview), steps=steps
+            session,
+            "overview.html",
+            overview=overview,
+            destinations=destinations,
+            codes=codes_by_destination(overview.findings),
+            steps=steps,
         )
 
     async def destination(self, request: Request, session: Session) -> Response:
@@ -88,6 +95,8 @@ class OutboxPages(Pages):
             "destination.html",
             each=found[0],
             cap=overview.cap,
+            findings=[each for each in overview.findings if each.destination == name or each.code in STOP_ALL],
+            codes=codes_by_destination(overview.findings),
             period=period,
             steps=await self._service.traffic(period, name),
             operations=await self._service.operations(name),

@@ -13,8 +13,6 @@ from relay.text.times import parse_duration, parse_time
 
 FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error")
 JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")
-# The values of the filter `due`.
-DUE = {"now": True, "later": False}
 
 
 def text(given: Mapping[str, str], name: str) -> str | None:

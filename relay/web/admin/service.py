@@ -1,7 +1,7 @@
 """The operations behind the dashboard and the API, so that both return the same data."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
@@ -11,6 +11,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.model.destination import Destination, Role
 from relay.model.endpoint import PREFIX, EndpointPolicy
+from relay.model.finding import Finding
 from relay.model.portal import PortalPolicy
 from relay.operator.audit import Operation, audit_log
 from relay.operator.bulk import Bulk
@@ -20,8 +21,19 @@ from relay.operator.configured import DestinationView, configured
 from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position, leaves_out_endpoints
 from relay.operator.endpoint_summary import EndpointSummary
 from relay.operator.erasure import Erasure
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.jobs import Cancelled, JobDetails, Jobs, with_request, without_responses
-from relay.operator.listing import SORTS, STATUS_FILTERS, JobCount, JobPage, ListedJob, count_jobs, list_jobs
+from relay.operator.listing import (
+    DUE_FILTERS,
+    SORTS,
+    STATUS_FILTERS,
+    JobCount,
+    JobPage,
+    ListedJob,
+    count_jobs,
+    list_jobs,
+)
 from relay.operator.ping import Pinged, PingRequest, ping, record, request
 from relay.operator.registry import Destinations
 from relay.operator.replays import Replays
@@ -38,7 +50,7 @@ from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
 from relay.text.commands import on_database
 from relay.web.admin.local import LocalState
-from relay.web.admin.params import DUE, chosen, selection
+from relay.web.admin.params import chosen, selection
 from relay.web.admin.tenants import Tenants
 
 Verb = Literal["redrive", "discard", "retry", "cancel", "erase"]
@@ -75,6 +87,8 @@ OFFERED = 1_000
 class Overview:
     """A snapshot of the outbox, taken by the replica `here`. A count of `cap` means "or more".
 
+    `findings` say why jobs do not arrive, the worst first.
+
     `endpoints` is null if they are not enabled and none exists. `destinations` and `lanes` leave them out. `asleep`
     is null unless the database sleeps: then it has no `replicas`, and is served nevertheless.
     """
@@ -88,6 +102,7 @@ class Overview:
     vacuum_holder: VacuumHolder | None
     endpoints: EndpointSummary | None = None
     asleep: Asleep | None = None
+    findings: list[Finding] = field(default_factory=list)
 
     @property
     def is_served(self) -> bool:
@@ -108,7 +123,7 @@ class AdminService:
 
     `name` is that of the database, if there are several. `destinations` are the configured ones by name. Without
     `viewer_payloads`, viewers see no payloads, headers and responses. `endpoints` and `portal` are None without these
-    sections of the configuration.
+    sections of the configuration. `generation` returns `registry.generation`.
     """
 
     def __init__(
@@ -119,6 +134,7 @@ class AdminService:
         replica: str,
         destinations: Mapping[str, Destination],
         local: LocalState,
+        generation: Callable[[], int] = lambda: 0,
         viewer_payloads: bool = True,
         endpoints: EndpointPolicy | None = None,
         portal: PortalPolicy | None = None,
@@ -132,15 +148,12 @@ class AdminService:
         self.local = local
         self._database = database
         self._destinations = destinations
-
-    @property
-    def configured_names(self) -> list[str]:
-        """The names of the configured destinations."""
-        return list(self._destinations)
+        self._generation = generation
 
     async def overview(self) -> Overview:
         """Returns a snapshot of the outbox."""
-        status = await Destinations(self._database).status()
+        topics = {name: each.topics for name, each in self._destinations.items()}
+        status = await examine(self._database, Expected(topics, self._generation()))
         destinations = [
             DestinationView(
                 each, configured(self._destinations[each.name]) if each.name in self._destinations else None
@@ -157,7 +170,12 @@ class AdminService:
             status.vacuum_holder,
             status.endpoints,
             status.asleep,
+            [each.in_database(self.name) for each in status.findings],
         )
+
+    async def sampled_jobs(self) -> frozenset[int]:
+        """Returns the hashes by which a copy of this database is recognised."""
+        return await sampled_jobs(self._database)
 
     async def traffic(self, period: str, destination: str | None = None) -> list[Step]:
         """Returns what all replicas did in one of the PERIODS, for one destination or for all together."""
@@ -203,7 +221,7 @@ class AdminService:
             raise HTTPException(400, "payload: give a time range with since")
         how = {name: chosen(filters, name, known) for name, known in (("status", STATUS_FILTERS), ("sort", SORTS))}
         texts = {name: filters.get(name) for name in ("key", "payload")}
-        due = DUE.get(chosen(filters, "due", DUE) or "")
+        due = chosen(filters, "due", DUE_FILTERS)
         selected = replace(selection(filters), without_endpoints=without_endpoints)
         try:
             with traced_to(filters.items):

@@ -4,18 +4,19 @@ import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from relay.model.sleep import Rest
+from relay.model.sleep import Rest, Sighting
 from relay.telemetry.tally import Gauge
 from relay.text.times import duration
 
 
 @dataclass(frozen=True, slots=True)
 class SleepView:
-    """A replica that lets its databases sleep. The first three take the name of one, which is "" for a single one."""
+    """A replica that lets its databases sleep. The first four take the name of one, which is "" for a single one."""
 
     rest: Callable[[str], Rest | None]
     #: Returns the last sample. It leaves out those of the `configured` destinations that have no jobs.
     gauges: Callable[[str], Sequence[Gauge]]
+    sighting: Callable[[str], Sighting]
     wake: Callable[[str], object]
     configured: Collection[str]
     #: Returns where the counts of a sample stop with so many destinations.

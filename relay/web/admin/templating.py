@@ -13,6 +13,7 @@ from relay.text.counts import by_name, counted
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.database_paths import in_database
+from relay.web.admin.findings import finding_path
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.service import MOST_AT_ONCE, REACH
@@ -61,6 +62,7 @@ class Templating:
             chart=chart,
             jobs_path=jobs_path,
             dead_path=dead_path,
+            finding_path=finding_path,
             census_paths=CENSUS_PATHS,
             census_parts=census.parts,
         )

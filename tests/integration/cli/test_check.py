@@ -15,17 +15,17 @@ from tests.integration.cli.conftest import SECRETS, Connection, Relay, Result, c
 from tests.support.pooler import PROGRAM, pgbouncer
 
 
-def findings(result: Result) -> dict[str, tuple[str, str]]:
-    """Returns the level and the sentence of each subject's worst finding."""
+def verdicts(result: Result) -> dict[str, tuple[str, str]]:
+    """Returns the level and the sentence of each subject's worst verdict."""
     worst: dict[str, tuple[str, str]] = {}
     for each in sorted(result.lines, key=lambda each: ("ok", "warning", "fault").index(each["level"])):
-        assert each.keys() == {"subject", "level", "sentence"}
+        assert each.keys() == {"subject", "level", "sentence", "findings"}
         worst[each["subject"]] = (each["level"], each["sentence"])
     return worst
 
 
 def levels(result: Result) -> dict[str, str]:
-    return {subject: level for subject, (level, _) in findings(result).items()}
+    return {subject: level for subject, (level, _) in verdicts(result).items()}
 
 
 async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
@@ -36,7 +36,7 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
         ["configuration", "connections", "database", "schema", "privileges", "clock", "tables", "registry", "listen"],
         "ok",
     ) | {"served": "warning", "two-phase": "warning"}
-    assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in findings(result)["configuration"][1]
+    assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in verdicts(result)["configuration"][1]
     text = await relay("check")
     starts = [[each["level"], f"{each['subject']}:"] for each in result.lines]
     assert [line.split()[:2] for line in text.out.splitlines()] == starts
@@ -46,13 +46,13 @@ async def test_a_backfill_that_has_not_ended_is_named_until_it_is_aborted(relay:
     await connection.execute(
         "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('search', 'billing', 1, 2)"
     )
-    level, sentence = findings(await relay("check", "--json"))["backfill"]
+    level, sentence = verdicts(await relay("check", "--json"))["backfill"]
     assert level == "warning"
     assert "`relay backfill search --from billing`" in sentence
     assert "`relay backfill search --abort`" in sentence
     assert (await relay("backfill", "search", "--abort", "--since", "1h")).code == 2
     assert (await relay("backfill", "search", "--abort", "--json")).json == {"destination": "search", "removed": 0}
-    assert "backfill" not in findings(await relay("check", "--json"))
+    assert "backfill" not in verdicts(await relay("check", "--json"))
 
 
 async def test_a_lease_shorter_than_a_delivery_is_a_fault(relay: Relay, configured: Path) -> None:
@@ -84,7 +84,7 @@ async def test_a_drain_longer_than_the_grace_period_is_a_fault(relay: Relay, con
 async def test_an_unreadable_secret_does_not_end_the_check(relay: Relay) -> None:
     result = await relay("check", "--json", SIGNING="")
     assert result.code == 1
-    found = findings(result)
+    found = verdicts(result)
     assert found["configuration"][0] == "fault"
     assert "SIGNING" in found["configuration"][1]
     assert found["listen"][0] == "ok"
@@ -97,7 +97,7 @@ def test_a_clock_that_differs_from_the_database_is_a_fault(database: str, config
     done = subprocess.run(command, env={**environment, **SECRETS}, capture_output=True, text=True, check=False)
     result = Result(done.returncode, done.stdout, done.stderr)
     assert result.code == 1
-    level, sentence = findings(result)["clock"]
+    level, sentence = verdicts(result)["clock"]
     assert level == "fault"
     assert "600 s behind the database's" in sentence
 
@@ -106,7 +106,7 @@ async def test_two_destinations_with_one_receiver_are_a_warning(relay: Relay, co
     configure(configured, "    key_suffix: search\n", "")
     result = await relay("check", "--json")
     assert result.code == 0
-    assert findings(result)["configuration"][0] == "warning"
+    assert verdicts(result)["configuration"][0] == "warning"
 
 
 async def test_an_unreachable_database_is_a_fault(relay: Relay) -> None:
@@ -115,17 +115,17 @@ async def test_an_unreachable_database_is_a_fault(relay: Relay) -> None:
         port = closed.getsockname()[1]
         result = await relay("check", "--json", RELAY_DATABASE_DSN=f"postgresql://relay:hunter2@127.0.0.1:{port}/app")
     assert result.code == 1
-    level, sentence = findings(result)["database"]
+    level, sentence = verdicts(result)["database"]
     assert level == "fault"
     assert str(port) in sentence
-    assert "schema" not in findings(result)
+    assert "schema" not in verdicts(result)
 
 
 async def test_a_database_without_the_schema_is_a_fault(relay: Relay, new_database: str) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=new_database)
     assert result.code == 1
-    assert findings(result)["schema"] == ("fault", "the database has no outbox schema; run `relay migrate`")
-    assert "privileges" not in findings(result)
+    assert verdicts(result)["schema"] == ("fault", "the database has no outbox schema; run `relay migrate`")
+    assert "privileges" not in verdicts(result)
 
 
 async def test_an_outdated_schema_is_a_fault(relay: Relay, connection: Connection) -> None:
@@ -136,7 +136,7 @@ async def test_an_outdated_schema_is_a_fault(relay: Relay, connection: Connectio
     finally:
         await connection.execute("INSERT INTO outbox.migration VALUES (%s, %s, %s, %s, %s)", row)
     assert result.code == 1
-    assert findings(result)["schema"] == ("fault", f"missing migrations: {row[1]}; run `relay migrate`")
+    assert verdicts(result)["schema"] == ("fault", f"missing migrations: {row[1]}; run `relay migrate`")
 
 
 @pytest.mark.parametrize(
@@ -154,19 +154,19 @@ async def test_a_user_without_the_grants_is_a_fault(
     dsn = await _user(connection, database, grants)
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
     assert result.code == 1
-    level, sentence = findings(result)["privileges"]
+    level, sentence = verdicts(result)["privileges"]
     assert level == "fault"
     assert lacks in sentence
     assert sentence.endswith(": grant the role outbox_relay to this user")
-    assert "registry" not in findings(result)
+    assert "registry" not in verdicts(result)
 
 
 async def test_a_reader_is_not_advised_a_role_that_writes(relay: Relay, connection: Connection, database: str) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=await _user(connection, database, "outbox_reader"))
-    level, sentence = findings(result)["privileges"]
+    level, sentence = verdicts(result)["privileges"]
     assert (result.code, level, "cannot run a replica" in sentence) == (1, "fault", True)
-    assert not any("outbox_relay" in sentence for _, sentence in findings(result).values())
-    assert "registry" in findings(result)
+    assert not any("outbox_relay" in sentence for _, sentence in verdicts(result).values())
+    assert "registry" in verdicts(result)
 
 
 async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connection, database: str) -> None:
@@ -183,7 +183,7 @@ async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
     after_migrate = await relay("migrate")
     again = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
-    assert findings(result)["privileges"] == (
+    assert verdicts(result)["privileges"] == (
         "fault",
         (
             "this user lacks SELECT, UPDATE and DELETE on outbox.job: its role outbox_relay has lost these grants: run "
@@ -191,7 +191,7 @@ async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection:
         ),
     )
     assert after_migrate.out == "restored the grants of schema outbox\n"
-    assert findings(again)["privileges"][0] == "ok"
+    assert verdicts(again)["privileges"][0] == "ok"
 
 
 async def test_row_level_security_that_hides_jobs_is_a_fault(
@@ -205,12 +205,12 @@ async def test_row_level_security_that_hides_jobs_is_a_fault(
     finally:
         await connection.execute("ALTER TABLE outbox.job DISABLE ROW LEVEL SECURITY")
     assert (mine.code, owners.code) == (1, 0)
-    level, sentence = findings(mine)["tables"]
+    level, sentence = verdicts(mine)["tables"]
     assert (level, sentence.startswith("row-level security hides rows of outbox.job from this user: ")) == (
         "fault",
         True,
     )
-    level, sentence = findings(owners)["tables"]
+    level, sentence = verdicts(owners)["tables"]
     assert (level, "producers can only insert what a policy lets them" in sentence) == ("warning", True)
 
 
@@ -220,29 +220,29 @@ async def test_a_sequence_that_would_repeat_an_id_is_a_fault(relay: Relay, conne
         await connection.execute(insert)
     await connection.execute("ALTER TABLE outbox.job ALTER id RESTART")
     result = await relay("check", "--json")
-    level, sentence = findings(result)["tables"]
+    level, sentence = verdicts(result)["tables"]
     assert (result.code, level) == (1, "fault")
     assert (await relay(sentence.partition("run `relay ")[2].rstrip("`"))).code == 0
-    assert findings(await relay("check", "--json"))["tables"][0] == "ok"
+    assert verdicts(await relay("check", "--json"))["tables"][0] == "ok"
     assert await rows(connection, insert) > [(5,)]
 
 
 async def test_notify_is_a_warning_where_the_server_allows_prepared_transactions(
     relay: Relay, configured: Path
 ) -> None:
-    level, sentence = findings(await relay("check", "--json"))["two-phase"]
+    level, sentence = verdicts(await relay("check", "--json"))["two-phase"]
     assert (level, "set replica.notify to false" in sentence) == ("warning", True)
     configure(configured, more="replica: {notify: false}\n")
-    assert "two-phase" not in findings(await relay("check", "--json"))
+    assert "two-phase" not in verdicts(await relay("check", "--json"))
 
 
 async def test_a_disabled_trigger_is_a_fault(relay: Relay, connection: Connection) -> None:
     await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_route")
     result = await relay("check", "--json")
-    level, sentence = findings(result)["tables"]
+    level, sentence = verdicts(result)["tables"]
     assert (result.code, level) == (1, "fault")
     await connection.execute(sentence.partition("does not fire: ")[2].encode())
-    assert findings(await relay("check", "--json"))["tables"][0] == "ok"
+    assert verdicts(await relay("check", "--json"))["tables"][0] == "ok"
 
 
 async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Path) -> None:
@@ -251,7 +251,7 @@ async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Pa
     configure(configured, "  search:", "  finder:")
     result = await relay("check", "--json")
     assert result.code == 0
-    assert findings(result)["registry"] == (
+    assert verdicts(result)["registry"] == (
         "warning",
         (
             "configured, not registered: finder; run `relay sync`; "
@@ -259,7 +259,7 @@ async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Pa
         ),
     )
     configure(configured, "[order.paid]", "[order.shipped]")
-    level, sentence = findings(await relay("check", "--json"))["registry"]
+    level, sentence = verdicts(await relay("check", "--json"))["registry"]
     assert (level, sentence.split(";")[0]) == ("warning", "registered with other topics or on_dead: billing")
 
 
@@ -269,10 +269,10 @@ async def test_listen_through_a_pooler_is_a_warning(relay: Relay, sandbox: Sandb
     with pgbouncer(sandbox, database) as pooled:
         result = await relay("check", "--json", **{key: pooled})
     assert result.code == 0
-    level, sentence = findings(result)["listen"]
+    level, sentence = verdicts(result)["listen"]
     assert level == "warning"
     assert f"do not arrive over {key.removeprefix('RELAY_').lower().replace('_', '.', 1)}, probably" in sentence
-    assert findings(result)["privileges"][0] == "ok"
+    assert verdicts(result)["privileges"][0] == "ok"
 
 
 @pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
@@ -285,13 +285,13 @@ async def test_a_direct_or_disabled_listen_passes_the_check(relay: Relay, sandbo
 
 async def test_a_listen_dsn_of_another_database_is_a_warning(relay: Relay, new_database: str) -> None:
     ran = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN=new_database)
-    assert findings(ran)["listen"][0] == "warning"
+    assert verdicts(ran)["listen"][0] == "warning"
 
 
 async def test_an_unreachable_listen_dsn_is_a_fault(relay: Relay) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN="postgresql://relay:hunter2@127.0.0.1:1/app")
     assert result.code == 1
-    level, sentence = findings(result)["listen"]
+    level, sentence = verdicts(result)["listen"]
     assert (level, sentence.startswith("database.listen_dsn at 127.0.0.1:1 cannot be reached: ")) == ("fault", True)
 
 
@@ -325,7 +325,7 @@ async def test_the_connection_budget_is_shown_and_a_destination_that_needs_more_
 ) -> None:
     configure(configured, more="replica: {connection_budget: 80}\n")
     shown = "a budget of 80 connections to receivers, as replica.connection_budget says"
-    assert findings(await relay("check", "--json"))["connections"] == ("ok", shown)
+    assert verdicts(await relay("check", "--json"))["connections"] == ("ok", shown)
     configure(configured, more="    max_in_flight: 71\nreplica: {connection_budget: 80}\n")
     too_wide = f"search has a max_in_flight of 71, but one destination gets at most 70 of {shown}"
-    assert findings(await relay("check", "--json"))["connections"] == ("warning", too_wide)
+    assert verdicts(await relay("check", "--json"))["connections"] == ("warning", too_wide)

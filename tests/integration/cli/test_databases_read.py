@@ -41,10 +41,27 @@ async def test_status_shows_troubled_databases_first(
     assert [each["name"] for each in search["destinations"]] == ["search"]
 
 
+async def test_the_status_of_a_destination_names_the_database_that_lacks_it(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
+    shards.configure(dsns)
+    await shards("sync", "--database", "north")
+    result = await shards("status", "billing", "--fail-on-findings")
+    assert (result.code, "destination_unregistered: billing in south" in result.out) == (8, True)
+
+
+async def test_the_remedy_for_a_pause_resumes_no_other_database(shards: Shards, dsns: dict[str, str]) -> None:
+    shards.configure(dsns)
+    await shards("sync")
+    await shards("pause", "billing", "--database", "south")
+    for command in ("status", "check"):
+        assert "`relay resume billing --database south`" in (await shards(command)).out
+
+
 async def test_the_status_of_200_databases_fits_a_screen(shards: Shards) -> None:
     shards.configure({f"shop-{number}": AWAY for number in range(200)})
     result = await shards("status")
-    assert len((result.out + result.err).splitlines()) < 30
+    assert len((result.out + result.err).splitlines()) < 35
     assert "180 more with trouble: shop-20, shop-21" in result.out
     assert len((await shards("status", "--json")).lines) == 200
 

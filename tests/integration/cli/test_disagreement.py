@@ -25,6 +25,7 @@ async def test_two_running_fleets_with_different_urls_are_reported(relay: Relay,
         await connection.execute("NOTIFY outbox, 'resume now'")
         return await rows(connection, "SELECT count(*) FROM outbox.replica WHERE fingerprints ? 'shop'") == [(2,)]
 
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('shop')")
     installation.configure({"shop": {"url": {"env": "SHOP_URL"}}})
     for name in ("one", "two"):
         installation.environment["SHOP_URL"] = f"http://127.0.0.1:9/{name}"

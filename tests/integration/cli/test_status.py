@@ -63,11 +63,13 @@ async def test_as_json(relay: Relay, replica: str) -> None:
         "registered": True, "retired": False, "paused_why": None, "due": 3, "later": 2, "running": 1, "blocked": 3,
         "blocked_more": False, "dead": 2, "standing_lanes": 1, "done_per_s": 0.0, "condition": NORMAL,
         "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
+        "retrying": 1, "scheduled": 1, "failing_since": None, "last_error": None,
     }  # fmt: skip
     assert by_name["search"] == {
         "registered": True, "retired": False, "paused_why": "reindexing", "due": 1, "later": 0, "running": 0,
         "blocked": 0, "blocked_more": False, "dead": 0, "standing_lanes": 0, "done_per_s": 0.5, "condition": NORMAL,
         "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
+        "retrying": 0, "scheduled": 0, "failing_since": None, "last_error": None,
     }  # fmt: skip
     assert (by_name["attic"]["registered"], by_name["attic"]["retired"]) == (True, True)
     nobody = by_name["nobody"]
@@ -92,10 +94,8 @@ async def test_as_text(relay: Relay) -> None:
     assert words(lines[:5], "search")[-8:] == ["0", "0", "0", "0", "0", "0.5", "paused:", "reindexing"]
     assert words(lines[:5], "attic")[-1] == "retired"
     assert words(lines[:5], "nobody")[1:] == ["0", "-", "0", "1", "0", "0", "0", "0.0", "not", "registered"]
-    assert lines[-2:] == [
-        "2 unrouted jobs: inserted when no destination subscribed to the topic",
-        f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)",
-    ]
+    assert "  cause:  2 unrouted jobs, the first with the topic nobody.asked" in lines
+    assert lines[-1] == f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)"
 
 
 async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Insert, connection: Connection) -> None:
@@ -114,6 +114,28 @@ async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Inser
     assert f"billing     2026-01-02 03:04:05Z  {TRACE}  status: answered 503" in text
     job_id = await insert()
     assert cause in (await relay("job", "show", str(job_id))).out.splitlines()[0]
+
+
+@pytest.mark.usefixtures("replica")
+@pytest.mark.parametrize(("failing_for", "code"), [("10 min", "destination_failing"), ("2 min", "jobs_failing")])
+async def test_a_job_that_others_have_passed_is_no_failing_destination(
+    relay: Relay, insert: Insert, connection: Connection, failing_for: str, code: str
+) -> None:
+    await relay("sync")
+    await insert(attempts="5", claims="5", created_at="now() - interval '10 min'", run_at="now() + interval '1 h'")
+    await connection.execute("UPDATE outbox.destination SET failing_since = now() - %s::interval", (failing_for,))
+    assert [(each["code"], each["subject"]) for each in (await relay("status", "--json")).json["findings"]] == [
+        (code, "billing")
+    ]
+
+
+@pytest.mark.usefixtures("replica")
+async def test_an_entity_that_falls_behind_is_overdue_although_no_job_is_due(relay: Relay, insert: Insert) -> None:
+    await relay("sync")
+    await insert(entity_key="busy", created_at="now() - interval '1 h'", **RUNNING)
+    await insert(entity_key="busy", status="'blocked'")
+    [finding] = (await relay("status", "--json")).json["findings"]
+    assert (finding["code"], "one by one" in finding["cause"]) == ("jobs_overdue", True)
 
 
 async def test_one_destination_is_shown_with_its_configuration(relay: Relay, connection: Connection) -> None:
@@ -204,9 +226,14 @@ async def test_busy_lanes_do_not_hide_lanes_blocked_by_a_dead_job(
 
 async def test_an_empty_outbox(relay: Relay) -> None:
     advice = "no destination is registered: `relay sync` registers the configured ones"
-    assert (await relay("status")).out.splitlines() == [advice, "replicas: none connected"]
+    first, *_, last = (await relay("status")).out.splitlines()
+    assert (first, last) == (advice, "replicas: none connected")
     assert (await relay("job", "list")).out == "no job matches\n"
-    assert (await relay("status", "--json")).json == {
+    status = (await relay("status", "--json")).json
+    assert [(each["code"], each["subject"]) for each in status.pop("findings")] == [
+        ("no_replica", "replicas"), ("destination_unregistered", "billing"), ("destination_unregistered", "search"),
+    ]  # fmt: skip
+    assert status == {
         "cap": 2_000, "destinations": [], "lanes": [], "unrouted": 0, "replicas": [], "vacuum_holder": None,
         "endpoints_enabled": False, "endpoints": None, "asleep": None,
     }  # fmt: skip

@@ -36,7 +36,14 @@ EARLIER: Parameters = {
 }  # fmt: skip
 RULES: Parameters = {"destination": "plain", "max_age_s": 60.0, "width": 64}
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
-VISIT: Parameters = {"name": "r", "version": "1", "every_s": 300.0, "endpoints": True, "tidy_s": 3_600.0}
+VISIT: Parameters = {
+    "name": "r",
+    "version": "1",
+    "every_s": 300.0,
+    "endpoints": True,
+    "tidy_s": 3_600.0,
+    "findings": None,
+}
 NONE_HELD: Parameters = {**VISIT, "held": [], "held_retries": []}
 ALL_HELD: Parameters = {**VISIT, "held": list(DESTINATIONS), "held_retries": list(DESTINATIONS)}
 modes = pytest.mark.parametrize("mode", get_args(Mode))
@@ -223,6 +230,10 @@ CASES = {
     "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
+    "finding_jobs": given("finding_jobs", {"destinations": list(DESTINATIONS), "cap": 10, "running": True}, extra=400),
+    "finding_outbox": given("finding_outbox", {}),
+    "may_have_findings": given("may_have_findings", {"topics": "{}"}, extra=100),
+    "sampled_jobs": given("sampled_jobs", {}, extra=200),
     "route_later": given("route_later", {}),
     "route_skipped": given("route_skipped", {"width": 64}),
     "newest_keys": given("newest_keys", {"most": 64, "destinations": ["shop"]}),

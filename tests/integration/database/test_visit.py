@@ -7,6 +7,7 @@ import pytest
 from relay.database.statements import SQL
 
 VISIT = {"name": "r", "version": "1", "every_s": 300.0, "destinations": ["shop"], "endpoints": True, "tidy_s": 60.0}
+VISIT["findings"] = None
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 RUN = "UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'r', locked_until = now()"
 FINISH = "UPDATE outbox.job SET status = 'done', finished_at = now(), holds_lane = false"

@@ -67,8 +67,8 @@ async def test_each_part_of_the_line_on_the_overview_is_a_link(database: str, na
         shown = [(await viewer.get(path)).text for path in lists]
     assert [[tenant for tenant in names if names[tenant] in each] for each in shown] == [[*names], ["acme"], ["globex"]]
     assert "5 shown" in waiting
-    assert not re.search("no job is waiting|No entity is waiting", page)
-    assert "no replica is connected, so endpoints get nothing" in page
+    assert not re.search("no job is waiting|waits behind", page)
+    assert "no replica serves this database" in page
 
 
 @pytest.mark.usefixtures("names")

@@ -9,6 +9,7 @@ from relay.operator.listing import COUNTED
 from relay.web.admin.service import OFFERED
 from tests.conftest import Connection
 from tests.integration.web.seed import Seeded
+from tests.support.table import rows
 
 # The text of such a link begins with its count. A link to one job has its id instead, and a rate has a decimal point.
 _COUNT = re.compile(r'<a href="(/admin/(?:jobs|dead)\?[^"]+)">(\d+)(?: [^<]*)?</a>')
@@ -36,10 +37,10 @@ async def test_every_count_leads_to_as_many_jobs(
         " locked_until = now() + interval '1 h' WHERE id = %s",
         (seeded.waits,),
     )
-    need_attention, destinations, entities, unrouted = [5, 1, 11, 1], [1, 1, 20, 5, 1, 11, 1], [6, 7, 7], [1]
+    need_attention, destinations, entities, unrouted = [5, 1, 1], [1, 1, 20, 5, 1, 11, 1], [6, 7, 7], [1]
     expected = {
         "/": need_attention + destinations + entities + unrouted,
-        "/destinations/billing": [1, 1, 20, 5, 5],
+        "/destinations/billing": [1, 1, 20, 5, 5, 5],
         "/dead": [6, 7, 7],
         f"/jobs/{seeded.heads[0]}": [6],
         "/route": [1],
@@ -51,11 +52,20 @@ async def test_every_count_leads_to_as_many_jobs(
             assert (link, len(await listed(admin, link))) == (link, int(count))
 
 
-async def test_due_and_later_lead_to_different_jobs(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_due_retrying_and_scheduled_lead_to_different_jobs(
+    viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    [(scheduled,)] = await rows(
+        connection,
+        "INSERT INTO outbox.job (destination, topic, payload, run_at)"
+        " VALUES ('billing', 'a', '{}', now() + interval '1 d') RETURNING id",
+    )
     page = (await viewer.get("/admin/destinations/billing")).text
-    links = dict(re.findall(r'<dt>(Due|Later)</dt><dd><a href="([^"]+)"', page))
+    links = dict(re.findall(r'<dt>(Due|Retrying|Scheduled)</dt><dd><a href="([^"]+)"', page))
     assert await listed(viewer, links["Due"]) == [seeded.binary]
-    assert await listed(viewer, links["Later"]) == [seeded.backoff]
+    assert await listed(viewer, links["Retrying"]) == [seeded.backoff]
+    assert await listed(viewer, links["Scheduled"]) == [scheduled]
+    assert await listed(viewer, "/admin/jobs?status=pending&due=later") == [scheduled, seeded.backoff]
     assert (await viewer.get("/admin/jobs?due=soon")).status_code == 400
 
 

@@ -238,9 +238,9 @@ async def test_an_unreachable_database_is_a_503_and_not_a_crash(
     assert "page_crashed" not in caplog.text
 
 
-async def test_an_empty_outbox_needs_no_attention(admin: httpx.AsyncClient) -> None:
+async def test_an_outbox_that_nobody_has_synced_or_serves_needs_attention(admin: httpx.AsyncClient) -> None:
     page = (await admin.get("/admin/")).text
-    assert "Nothing needs attention" in page
+    assert re.findall(r'data-finding="(\w+)"', page) == ["no_replica", *["destination_unregistered"] * 2]
     assert "No destination is registered" in page
 
 

@@ -19,6 +19,20 @@ PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/desti
          "/attempts", "/jobs/retry?destination=billing", "/jobs/erase?id=1", "/jobs/cancel?id=117",
          "/route", "/destinations/billing/pause", "/destinations/billing/ping"]  # fmt: skip
 
+# The words in the page's tables that take more than one line.
+BROKEN_WORDS = """() => {
+    const broken = [], texts = document.createTreeWalker(document.querySelector("tbody"), NodeFilter.SHOW_TEXT);
+    for (let text; (text = texts.nextNode());) {
+        for (const word of text.data.matchAll(/\\w+/g)) {
+            const range = new Range();
+            range.setStart(text, word.index);
+            range.setEnd(text, word.index + word[0].length);
+            if (range.getClientRects().length > 1) broken.push(word[0]);
+        }
+    }
+    return broken;
+}"""
+
 
 async def status(connection: Connection, job_id: int) -> object:
     """Returns the status of a job."""
@@ -31,10 +45,33 @@ async def test_the_overview_starts_with_what_needs_attention(window: Open) -> No
         attention = page.get_by_role("region", name=re.compile("need attention"))
         await expect(attention).to_contain_text("5 dead letters, blocking 3 entities")
         await expect(attention).to_contain_text("their maintenance until 18:00")
-        await expect(attention).to_contain_text("circuit open (answered 503")
+        await expect(attention).to_contain_text("its attempts fail (answered 503")
         row = page.get_by_role("row").filter(has=page.get_by_role("rowheader", name="billing"))
-        await expect(row.get_by_role("cell").nth(3)).to_have_text("20")
+        await expect(row.get_by_role("cell").nth(5)).to_have_text("20")
         await expect(page.get_by_role("img", name="Attempts per minute")).to_be_visible()
+
+
+async def test_findings_and_destinations_fit_into_a_laptops_window(window: Open) -> None:
+    async with window() as page:
+        table = page.get_by_role("table", name="Destinations")
+        await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+failing.*answered 503"))
+        for row in await table.get_by_role("row").all():
+            await expect(row).to_be_in_viewport(ratio=0.99)
+
+
+async def test_no_name_of_a_capture_breaks_within_a_word(window: Open, connection: Connection) -> None:
+    await connection.execute(
+        "CREATE TABLE subscription_invoices (id int PRIMARY KEY, customer_reference text, total_amount_in_cents int);"
+        "SELECT outbox.capture('subscription_invoices', columns => '{id,customer_reference,total_amount_in_cents}',"
+        "                      tenant => 'customer_reference')"
+    )
+    try:
+        async with window() as page:
+            await page.goto("/admin/captures")
+            assert await page.evaluate(BROKEN_WORDS) == []
+            await expect(page.get_by_role("rowheader")).to_have_text("public.subscription_invoices")
+    finally:
+        await connection.execute("DROP TABLE subscription_invoices")
 
 
 async def test_dead_letters_are_found_and_opened(window: Open, seeded: Seeded) -> None:

@@ -4,15 +4,26 @@
 -- `calm` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes with the
 -- newest job, operation and sample, when the sample becomes `tidy_s` old, and when another database answers.
 --
+-- `findings` are those of this replica about itself, or null. They count for as long as its visit does (last_visit.sql).
+--
 -- The commit does not wait for the disk, since the next visit replaces a row that a crash has lost.
 --
 -- locks   the row of outbox.visit.
 -- index   job_due, job_running, job_pkey and operation_pkey from one end; endpoint_changed; replay_running.
-INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints)
-VALUES (%(name)s, %(version)s, %(every_s)s, %(destinations)s::text[], %(endpoints)s::boolean)
+INSERT INTO outbox.visit AS v (seen_by, version, every_s, destinations, endpoints, findings)
+VALUES (%(name)s::text, %(version)s, %(every_s)s::float8, %(destinations)s::text[], %(endpoints)s::boolean,
+        CASE WHEN %(findings)s::jsonb IS NULL THEN '{}'
+             ELSE jsonb_build_object(%(name)s::text, jsonb_build_object(
+                      'findings', %(findings)s::jsonb,
+                      'until', extract(epoch FROM now()) + 2 * %(every_s)s::float8 + 30))
+        END)
     ON CONFLICT (latest) DO UPDATE
    SET seen_at = now(), seen_by = excluded.seen_by, version = excluded.version, every_s = excluded.every_s,
-       destinations = excluded.destinations, endpoints = excluded.endpoints
+       destinations = excluded.destinations, endpoints = excluded.endpoints,
+       findings = excluded.findings
+                  || (SELECT coalesce(jsonb_object_agg(f.key, f.value), '{}')
+                        FROM jsonb_each(v.findings) f
+                       WHERE f.key <> excluded.seen_by AND (f.value ->> 'until')::float8 > extract(epoch FROM now()))
 RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending')
                          OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'running')
                          OR EXISTS (SELECT FROM outbox.routing_failure)

@@ -16,8 +16,9 @@
 -- `waiting` matches pending and blocked jobs; in `due` only the unordered ones, since `lanes` has the others.
 --
 -- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. `error` is the class and
--- detail of the last attempt. `due` selects the pending jobs whose time has come, or has not. A filter that is null
--- matches everything. A caller that only counts sets `counting`, and gets no `error`.
+-- detail of the last attempt. `due` selects the pending jobs whose time is `now` or `later`; the latter are `retrying`
+-- or `scheduled`. A filter that is null matches everything.
+-- A caller that only counts sets `counting`, and gets no `error`.
 --
 -- `created_at` is the start of the job's transaction, which may draw the id any time later. So it ends no walk. But
 -- `newest` ends at a job that a later transaction finished before `since`: all lower ids were drawn before that. The
@@ -181,7 +182,11 @@ found AS MATERIALIZED (
                   (%(status)s::text IS NULL OR s.status = %(status)s::text
                    OR (%(status)s::text = 'waiting' AND s.status IN ('pending', 'blocked')
                        AND (%(walk)s::text <> 'due' OR s.entity_key IS NULL)))
-                  AND (%(due)s::boolean IS NULL OR (s.status = 'pending' AND (s.run_at <= now()) = %(due)s::boolean))
+                  AND (%(due)s::text IS NULL
+                       OR (s.status = 'pending'
+                           AND %(due)s::text = ANY (CASE WHEN s.run_at <= now() THEN '{now}'::text[]
+                                                         WHEN s.attempts > 0 THEN '{later,retrying}'
+                                                         ELSE '{later,scheduled}' END)))
                   AND (%(destination)s::text IS NULL OR s.destination = %(destination)s::text
                        OR (%(destination)s::text = 'ep.*' AND starts_with(s.destination, 'ep.')))
                   AND (NOT %(without_endpoints)s::boolean OR starts_with(s.destination, 'ep.') IS NOT TRUE)

@@ -9,7 +9,8 @@ WITH known AS MATERIALIZED (
     SELECT k.*
       FROM unnest(%(ids)s::bigint[]) AS i (id)
      CROSS JOIN LATERAL (
-           SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at
+           SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at,
+                  o.attempts
              FROM outbox.job o
             WHERE o.id = i.id AND (o.holds_lane AND NOT starts_with(o.destination, 'ep.')) IS TRUE
             LIMIT 1
@@ -17,7 +18,8 @@ WITH known AS MATERIALIZED (
      WHERE i.id <= %(after)s::bigint
 ),
 newer AS MATERIALIZED (
-    SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at
+    SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at,
+           o.attempts
       FROM outbox.job o
      WHERE o.id > %(after)s::bigint AND (o.holds_lane AND NOT starts_with(o.destination, 'ep.')) IS TRUE
      ORDER BY o.id
@@ -25,6 +27,7 @@ newer AS MATERIALIZED (
 )
 SELECT j.id, j.destination, j.entity_key, j.status, coalesce(j.locked_until < now(), false) AS expired,
        CASE WHEN j.status = 'pending' AND j.run_at <= now()
-            THEN extract(epoch FROM now() - coalesce(j.scheduled_at, j.created_at))::float8 END AS due_for_s
+            THEN extract(epoch FROM now() - coalesce(j.scheduled_at, j.created_at))::float8 END AS due_for_s,
+       j.attempts > 0 AS has_attempts
   FROM (SELECT * FROM known UNION ALL SELECT * FROM newer) j
  ORDER BY j.id

@@ -56,7 +56,8 @@ finished AS MATERIALIZED (
 )
 SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS retired, d.paused_why,
        due.jobs AS due, extract(epoch FROM greatest(due.oldest_age, first.oldest_age))::float8 AS oldest_due_age_s,
-       later.jobs AS later, running.jobs AS running, lanes.blocked AS blocked, lanes.more AS blocked_more,
+       least(%(cap)s, later.retrying + later.scheduled) AS later, later.retrying, later.scheduled, d.failing_since,
+       running.jobs AS running, lanes.blocked AS blocked, lanes.more AS blocked_more,
        dead.jobs AS dead, blocking.jobs AS standing_lanes,
        coalesce(f.jobs / greatest(1.0, extract(epoch FROM f.span)), 0)::float8 AS done_per_s
   FROM (SELECT r.name FROM outbox.destination r
@@ -98,16 +99,18 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
                        LIMIT %(cap)s) j
                 LIMIT %(cap)s) c) due
  CROSS JOIN LATERAL (
-       SELECT count(*) AS jobs
-         FROM (SELECT
-                 FROM unnest(first.priorities, first.retries) AS r (priority, retries)
-                CROSS JOIN LATERAL (
-                      SELECT
-                        FROM outbox.job k
-                       WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = r.priority
-                         AND (k.attempts > 0) = r.retries AND k.run_at > now()
-                       LIMIT %(cap)s) j
-                LIMIT %(cap)s) c) later
+       SELECT count(*) FILTER (WHERE kind.retries) AS retrying, count(*) FILTER (WHERE NOT kind.retries) AS scheduled
+         FROM unnest('{f,t}'::boolean[]) AS kind (retries)
+        CROSS JOIN LATERAL (
+              SELECT
+                FROM unnest(first.priorities, first.retries) AS r (priority, retries)
+               CROSS JOIN LATERAL (
+                     SELECT
+                       FROM outbox.job k
+                      WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = r.priority
+                        AND (k.attempts > 0) = r.retries AND k.run_at > now() AND r.retries = kind.retries
+                      LIMIT %(cap)s) j
+               LIMIT %(cap)s) c) later
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs
          FROM (SELECT

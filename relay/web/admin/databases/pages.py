@@ -10,6 +10,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.destination import Role
+from relay.model.finding import OF_REPLICAS
 from relay.operator.registry import no_such_destination
 from relay.operator.status import Forecast
 from relay.text.counts import counted
@@ -66,6 +67,7 @@ class DatabasesPages:
             session,
             "databases.html",
             listed=listed,
+            of_replicas=OF_REPLICAS,
             states=Counter(each.state for each in listed.databases),
             destinations=everywhere(listed.databases),
             filters=filters,

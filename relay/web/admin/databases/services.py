@@ -14,10 +14,11 @@ from relay.database.schema.migrate import compare
 from relay.errors import DatabaseUnavailableError, SchemaError
 from relay.operator.databases import Directory
 from relay.operator.fan_out import Duplicate, FanOut, Missed, Outcome
+from relay.operator.findings.of_databases import copies
 from relay.operator.pools import Pools
 from relay.text.commands import on_database
 from relay.web.admin.database_paths import PARAMETER, in_database
-from relay.web.admin.database_summary import DatabaseList, DatabaseSummary, of_sleeping, summary
+from relay.web.admin.database_summary import DatabaseList, DatabaseSummary, listed, of_outcome, of_sleeping, summary
 from relay.web.admin.databases.survey import Survey
 from relay.web.admin.service import AdminService
 from relay.web.admin.sleep import SleepView, asleep
@@ -55,6 +56,7 @@ class Services:
         self._change_s = change_s
         self._pools = Pools(directory, pool)
         self._survey = Survey(directory, self._summary, wait_s)
+        self._sampled_jobs: dict[str, frozenset[int]] = {}
 
     @contextlib.asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
@@ -75,7 +77,15 @@ class Services:
     async def listed(self) -> DatabaseList:
         """Returns the state of all databases."""
         databases = await self._survey.summaries(self._sleeping())
-        return DatabaseList(self.replica, self._directory.faults, databases)
+        members = self._directory.members
+        self._sampled_jobs = {name: jobs for name, jobs in self._sampled_jobs.items() if name in members}
+        jobs = {each.name: self._jobs_of(each) for each in databases if each.state != "unavailable"}
+        return listed(self.replica, self._directory, databases, copies(jobs))
+
+    def _jobs_of(self, database: DatabaseSummary) -> frozenset[int]:
+        if self.sleeper and database.asleep:
+            return self.sleeper.sighting(database.name).sampled_jobs
+        return self._sampled_jobs.get(database.name, frozenset())
 
     async def change_all(self, act: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
         """Makes a change once in each database. Returns for each name why it has failed there, or None."""
@@ -105,11 +115,14 @@ class Services:
     def _sleeping(self) -> dict[str, DatabaseSummary]:
         if self.sleeper is None:
             return {}
-        return {
-            name: of_sleeping(name, found, self.sleeper, overdue_s=2 * each.visit_s + 30)
-            for name, each in self._directory.members.items()
-            if (found := asleep(self.sleeper, name))
-        }
+        known = {}
+        for name, each in self._directory.members.items():
+            if found := asleep(self.sleeper, name):
+                known[name] = of_sleeping(name, found, self.sleeper, overdue_s=2 * each.visit_s + 30)
+            elif twin := self.sleeper.sighting(name).twin:
+                # The survey could not tell, since it does not ask the twin while that sleeps.
+                known[name] = of_outcome(name, Duplicate(twin))
+        return known
 
     async def _summary(self, section: DatabaseSection) -> DatabaseSummary:
         async with self._briefly(section) as service:
@@ -120,7 +133,8 @@ class Services:
                 raise
             if not overview.is_served:
                 await _refuse_unusable_schema(section)
-            return summary(section.name, overview, service.configured_names)
+            self._sampled_jobs[section.name] = await service.sampled_jobs()
+            return summary(section.name, overview)
 
     @contextlib.asynccontextmanager
     async def _briefly(self, section: DatabaseSection) -> AsyncIterator[AdminService]:

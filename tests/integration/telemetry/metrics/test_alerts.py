@@ -41,6 +41,7 @@ TROUBLE = {
     "RelayBacklogOld",
     "RelayBreakerOpen",
     "RelayDeadLettersGrowing",
+    "RelayDestinationFailing",
     "RelayDestinationPaused",
     "RelayLanesBlocked",
     "RelayLeasesLost",
@@ -326,6 +327,7 @@ async def trouble(
                 and s.value("relay_vacuum_held_seconds") > 0
                 and s.value("relay_backlog_age_seconds", destination="slow") > 0
                 and s.value("relay_slots_used", destination="slow") == 1
+                and s.value("relay_destination_failing", destination="broken") == 1
                 and s.value("relay_destination_paused", destination="closed") == 1
                 and s.value("relay_destination_disagreement", destination="closed") == 1
             )

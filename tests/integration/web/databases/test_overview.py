@@ -66,9 +66,10 @@ async def test_troubled_databases_come_first_each_with_its_cause(
 
 async def test_a_database_that_was_never_synced_needs_attention(database: str) -> None:
     async with site_of({"north": database}) as site:
-        unserved, unsynced = (await listed(site))["north"]["remarks"]
+        unserved, *unsynced = (await listed(site))["north"]["remarks"]
     assert unserved["sentence"].startswith("no replica serves this database")
-    assert unsynced["sentence"] == "not registered: billing, search; run `relay sync --database north`"
+    assert [each["destination"] for each in unsynced] == ["billing", "search"]
+    assert unsynced[0]["sentence"].endswith("run `relay sync --database north`")
 
 
 async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> None:

@@ -7,7 +7,8 @@ from functools import partial
 import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
-from relay.model.sleep import Rest
+from relay.model.finding import finding
+from relay.model.sleep import Rest, Sighting
 from relay.operator.pools import Pools
 from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Gauge
@@ -52,34 +53,31 @@ async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_aw
     assert "last seen 2 min ago, next visit in 3 min" in page
 
 
-async def test_a_sleeping_database_is_troubled_only_by_its_sample_or_by_missing_visits() -> None:
+async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missing_visits() -> None:
     samples = {
         "dead": [Gauge("relay.dead.letters", "billing", "", 5_000), Gauge("relay.backlog.blocked", "billing", "", 7)],
-        "later": [Gauge("relay.backlog.later", "billing", "", 3)],
-        "orphaned": [Gauge("relay.jobs.orphaned", "old", "", 1)],
-        "paused": [Gauge("relay.destination.paused", "search", "", 1)],
-        "unrouted": [Gauge("relay.jobs.unrouted", "", "", 2)],
+        "later": [Gauge("relay.backlog.scheduled", "billing", "", 3)],
     }
+    dead = finding("dead_letters", "billing", "5,000+ dead letters", "run `relay dead list`")
     unseen = {
         "lost": Rest(asleep=True, seen_age_s=631, next_visit_s=0),
         "new": Rest(asleep=True, seen_age_s=math.inf, next_visit_s=0),
     }
-    known = Known(dict.fromkeys(samples, ASLEEP) | unseen, samples)
+    known = Known(dict.fromkeys(samples, ASLEEP) | unseen, samples, {"dead": Sighting([dead])})
     async with (
         silent_server() as silent,
         site_of(dict.fromkeys(known.rests, silent.dsn), sleeper=known.sleeper()) as site,
     ):
         found = await listed(site)
-    assert [(name, each["state"], *(r["sentence"] for r in each["remarks"])) for name, each in found.items()] == [
-        ("lost", "unavailable", "its visits fail or are overdue; the log of this replica says why"),
+    assert [(name, each["state"], *(f["code"] for f in each["findings"])) for name, each in found.items()] == [
+        ("lost", "unavailable", "database_unavailable"),
         ("new", "awaited"),
-        ("dead", "attention", "5,000+ dead letters"),
-        ("orphaned", "attention", "retired or not registered, with 1 waiting job"),
-        ("paused", "attention", "paused"),
-        ("unrouted", "attention", "2 unrouted jobs: no destination subscribed to the topic"),
+        ("dead", "attention", "dead_letters"),
         ("later", "asleep"),
     ]
     assert found["dead"]["backlog"].items() >= {"dead": 5_000, "blocked": 7, "capped": ["dead"]}.items()
+    assert found["dead"]["remarks"][0]["sentence"] == "5,000+ dead letters: run `relay dead list --database dead`"
+    assert found["later"]["backlog"].items() >= {"scheduled": 3, "retrying": 0}.items()
     assert found["new"]["asleep"]["seen_age_s"] is None
 
 

@@ -1,0 +1,49 @@
+"""Formats the findings for `relay status`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from relay.model.finding import OF_REPLICAS, Finding, worst_first
+from relay.text.counts import some_of
+from relay.text.escaping import escaped
+from relay.text.times import instant
+
+_SHOWN = 20
+
+
+def findings_lines(findings: Sequence[Finding]) -> list[str]:
+    """Three lines for each of the first findings, between empty lines; nothing without a finding."""
+    return _block([_lines(each, each.subject) for each in findings[:_SHOWN]], len(findings))
+
+
+def merged_lines(by_database: Mapping[str, Sequence[Finding]]) -> list[str]:
+    """The same for several databases. A finding that has the same remedy in several of them is shown once."""
+    groups: dict[tuple[str, str, str], dict[str, Finding]] = {}
+    for name, findings in by_database.items():
+        for each in findings:
+            key = each.code, "" if each.subject == name else each.subject, each.remedy
+            groups.setdefault(key, {}).setdefault(name, each)
+    by_first = {next(iter(group.values())): group for group in groups.values()}
+    return _block([_merged(first, by_first[first]) for first in worst_first(by_first)[:_SHOWN]], len(by_first))
+
+
+def _merged(first: Finding, group: Mapping[str, Finding]) -> list[str]:
+    names = [name for name in group if name]
+    if not names or first.code in OF_REPLICAS:
+        return _lines(first, first.subject)
+    about = some_of(names, 3) if first.subject == names[0] else f"{first.subject} in {some_of(names, 3)}"
+    if any(each.cause != first.cause for each in group.values()):
+        first = replace(first, cause=f"in {names[0]}, {first.cause}")
+    # Without --database, a resume would also end the pauses of other databases.
+    return _lines(first.in_database("NAME" if names[1:] else names[0]), about)
+
+
+def _lines(each: Finding, about: str) -> list[str]:
+    since = f", since {instant(each.since)}" if each.since else ""
+    head = f"{each.level} {each.code}: {about}{since}"
+    return [escaped(head), f"  cause:  {escaped(each.cause)}", f"  remedy: {escaped(each.remedy)}"]
+
+
+def _block(blocks: Sequence[list[str]], total: int) -> list[str]:
+    more = [f"{total - len(blocks):,} more findings; --json has all"] if total > len(blocks) else []
+    return ["", *(line for each in blocks for line in each), *more, ""] if blocks else []

@@ -1,0 +1,65 @@
+-- For each of the `destinations`, the jobs that its findings name: the one that has failed most often, its first dead
+-- letter, and the earliest end of a lease. Each of the first two comes with its last error.
+--
+-- The job that has failed most often is chosen among the five retries at each end of each range, and `cap` running jobs.
+-- Its backoff is the longest, so it is at the far end for most of the time. Running jobs are read only with `running`,
+-- since job_running has a dead entry for every delivered job while vacuum is held back.
+--
+-- `kind` makes the condition on `attempts` an equality, which the planner can match with its column in job_due.
+--
+-- locks   none.
+-- index   job_due, job_running, job_dead, job_pkey; attempt_pkey, which has at most 50 rows of a job.
+-- order   none.
+SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
+       -- A redrive counts the attempts from 1 again, and retention may have deleted the first one.
+       coalesce((SELECT a.failed_at
+                   FROM outbox.attempt a
+                  WHERE a.job_id = worst.id AND a.attempt = 1
+                  ORDER BY a.claim DESC
+                  LIMIT 1), worst.due_since) AS failing_since,
+       dead.id AS dead_id, dead.finished_at AS dead_since, running.lease_end,
+       f.failed_at AS failure_at, f.error_class AS failure_error_class, f.detail AS failure_detail,
+       f.trace_id AS failure_trace_id,
+       d.failed_at AS death_at, d.error_class AS death_error_class, d.detail AS death_detail, d.trace_id AS death_trace_id
+  FROM unnest(%(destinations)s::text[]) AS n (name)
+ CROSS JOIN LATERAL (
+       SELECT min(c.locked_until) AS lease_end, array_agg(c.id) FILTER (WHERE c.attempts > 1) AS retries
+         FROM (SELECT j.id, j.attempts, j.locked_until
+                 FROM outbox.job j
+                WHERE j.status = 'running' AND j.destination = n.name AND %(running)s::boolean
+                LIMIT %(cap)s) c) running
+  LEFT JOIN LATERAL (
+       SELECT c.id, c.attempts, coalesce(c.scheduled_at, c.created_at) AS due_since
+         FROM (SELECT e.*
+                 FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
+                CROSS JOIN unnest('{t}'::boolean[]) AS kind (retries)
+                CROSS JOIN LATERAL (
+                      (SELECT k.id, k.attempts, k.scheduled_at, k.created_at
+                         FROM outbox.job k
+                        WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                          AND (k.attempts > 0) = kind.retries
+                        ORDER BY k.run_at, k.id
+                        LIMIT 5)
+                       UNION ALL
+                      (SELECT k.id, k.attempts, k.scheduled_at, k.created_at
+                         FROM outbox.job k
+                        WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                          AND (k.attempts > 0) = kind.retries
+                        ORDER BY k.run_at DESC, k.id DESC
+                        LIMIT 5)) e
+                UNION ALL
+               SELECT r.*
+                 FROM unnest(running.retries) AS i (id)
+                CROSS JOIN LATERAL (
+                      SELECT k.id, k.attempts - 1, k.scheduled_at, k.created_at FROM outbox.job k WHERE k.id = i.id LIMIT 1
+                      ) r) c
+        ORDER BY c.attempts DESC, c.id
+        LIMIT 1) worst ON true
+  LEFT JOIN LATERAL (
+       SELECT j.id, j.finished_at
+         FROM outbox.job j
+        WHERE j.status = 'dead' AND (j.destination, j.id) > (n.name, 0) AND j.destination <= n.name
+        ORDER BY j.destination, j.id
+        LIMIT 1) dead ON true
+  LEFT JOIN LATERAL (SELECT a.* FROM outbox.attempt a WHERE a.job_id = worst.id ORDER BY a.claim DESC LIMIT 1) f ON true
+  LEFT JOIN LATERAL (SELECT a.* FROM outbox.attempt a WHERE a.job_id = dead.id ORDER BY a.claim DESC LIMIT 1) d ON true

@@ -1,0 +1,17 @@
+-- The findings that replicas report about themselves: a connected one in its beat, any other in its last visit.
+--
+-- locks   none.
+-- index   none: one row for each replica, and one of outbox.visit.
+-- order   replica.
+WITH live AS MATERIALIZED (
+    SELECT r.name, r.state -> '(replica)' -> 'findings' AS findings
+      FROM outbox.replica r
+     WHERE r.seen_at > now() - interval '15 s'
+)
+SELECT l.name AS replica, l.findings FROM live l WHERE l.findings IS NOT NULL
+ UNION ALL
+SELECT f.key, f.value -> 'findings'
+  FROM outbox.visit v
+ CROSS JOIN LATERAL jsonb_each(v.findings) f
+ WHERE (f.value ->> 'until')::float8 > extract(epoch FROM now()) AND f.key NOT IN (SELECT l.name FROM live l)
+ ORDER BY 1

@@ -1,0 +1,106 @@
+"""A reason why jobs do not arrive. docs/operate/runbook.md has a section for each code."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Literal, Self, get_args
+
+from relay.text.commands import on_database
+
+# Findings are shown in this order, so that a cause stands before its effects.
+_Critical = Literal[
+    "database_unavailable",
+    "database_list_faulty",
+    "tables_unusable",
+    "no_replica",
+    "replica_failing",
+    "database_copy",
+    "destination_failing",
+    "destination_unregistered",
+    "destination_unserved",
+    "replicas_disagree",
+    "capture_broken",
+    "proxy_down",
+    "endpoints_failing",
+]
+_Warning = Literal[
+    "destination_paused",
+    "jobs_failing",
+    "jobs_overdue",
+    "jobs_expired",
+    "dead_letters",
+    "jobs_orphaned",
+    "jobs_unrouted",
+    "capture_rows_unusable",
+    "endpoints_unusable",
+    "endpoints_overdue",
+    "configuration_refused",
+    "database_duplicate",
+    "vacuum_held_back",
+]
+Code = Literal[_Critical, _Warning]
+Level = Literal["critical", "warning"]
+
+LEVELS: Mapping[Code, Level] = {
+    code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(Code)
+}
+#: The subject of these is a destination.
+OF_DESTINATION: frozenset[Code] = frozenset(
+    {
+        "destination_failing",
+        "destination_unregistered",
+        "destination_unserved",
+        "replicas_disagree",
+        "destination_paused",
+        "jobs_failing",
+        "jobs_overdue",
+        "jobs_expired",
+        "dead_letters",
+        "jobs_orphaned",
+    }
+)
+#: With these, no destination of a database gets a job.
+STOP_ALL: frozenset[Code] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
+#: Replicas report these about themselves, in each database that they serve.
+OF_REPLICAS: frozenset[Code] = frozenset({"configuration_refused", "database_list_faulty"})
+_PLACES = {code: place for place, code in enumerate(LEVELS)}
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """What keeps jobs from arriving, for as long as it does.
+
+    `code` and `subject` identify it. The subject is a destination, a table, a database, or a word such as `replicas`.
+    `since` is None if nothing records when it began. `cause` and `remedy` are for people, and their words may change.
+    """
+
+    code: Code
+    subject: str
+    level: Level
+    since: datetime | None
+    cause: str
+    remedy: str
+
+    @property
+    def sentence(self) -> str:
+        """The cause and the remedy."""
+        return f"{self.cause}: {self.remedy}"
+
+    @property
+    def destination(self) -> str | None:
+        """The subject, if that is a destination."""
+        return self.subject if self.code in OF_DESTINATION else None
+
+    def in_database(self, name: str) -> Self:
+        """Returns it with a remedy whose commands work on this one of several databases."""
+        return self if self.code in OF_REPLICAS else replace(self, remedy=on_database(self.remedy, name))
+
+
+def finding(code: Code, subject: str, cause: str, remedy: str, since: datetime | None = None) -> Finding:
+    """Returns a finding with the level of its code."""
+    return Finding(code, subject, LEVELS[code], since, cause, remedy)
+
+
+def worst_first(findings: Iterable[Finding]) -> list[Finding]:
+    """Returns them in the order of `LEVELS`, and then by subject."""
+    return sorted(findings, key=lambda each: (_PLACES[each.code], each.subject))

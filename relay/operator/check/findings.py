@@ -1,0 +1,36 @@
+"""Shows the findings as lines of `relay check`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from relay.model.finding import Code, Finding
+from relay.operator.check.verdict import Verdict
+
+_SUBJECTS: Mapping[Code, str] = {
+    "database_list_faulty": "list",
+    "no_replica": "served",
+    "destination_unserved": "served",
+    "destination_unregistered": "registry",
+    "replica_failing": "replicas",
+    "replicas_disagree": "replicas",
+    "configuration_refused": "replicas",
+    "capture_broken": "captures",
+    "capture_rows_unusable": "captures",
+    "proxy_down": "tenants",
+    "endpoints_failing": "tenants",
+    "endpoints_unusable": "tenants",
+    "endpoints_overdue": "tenants",
+}
+
+
+def verdict_of(found: Finding) -> Verdict:
+    """Most are warnings, since a fault would stop the deployment that ends an outage."""
+    sentence = f"{found.subject}: {found.sentence}" if found.destination else found.sentence
+    subject = _SUBJECTS.get(found.code, "delivery")
+    return Verdict(subject, "fault" if found.code == "capture_broken" else "warning", sentence, (found,))
+
+
+def with_the_rest(verdicts: Sequence[Verdict], findings: Sequence[Finding]) -> Iterator[Verdict]:
+    """Yields the verdicts, and one for each finding that none of them reports."""
+    yield from verdicts
+    reported = {found for each in verdicts for found in each.findings}
+    yield from (verdict_of(each) for each in findings if each not in reported)

@@ -1,0 +1,241 @@
+"""The findings about configured destinations and their jobs. No I/O."""
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from relay.model.capture import FAULT_DESTINATION
+from relay.model.finding import Code, Finding, finding
+from relay.operator.findings.facts import Facts, NamedJobs
+from relay.operator.status import DestinationStatus, Status
+from relay.rules.advice import remedy_for
+from relay.rules.condition import LastError, obstacle
+from relay.rules.fingerprints import ROLLOUT_S, described
+from relay.rules.shares import ALIVE_S
+from relay.text.commands import shell_word
+from relay.text.counts import counted, some_of
+from relay.text.times import instant
+
+#: A due job starts within seconds, and a first retry succeeds as soon. Sleep adds the time between two visits.
+LATE_S = 60.0
+#: For how long a single job may fail or hold up its entity while others are delivered.
+STUCK_S = 300.0
+# So many failures are no longer chance: of one job, or of several without a delivery since.
+_SEVERAL = 3
+# Among deliveries, failures count if they are so many in 5 minutes, and such a share of the attempts.
+_MANY_FAILURES, _FAILED_SHARE = 10, 0.25
+_SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
+_SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
+_IDLE = "none is being sent; unless a rate limit is that low, the log and /readyz of the replicas say why"
+_ASLEEP = "the database sleeps while they wait for a limit; raise that of the destination, or `database.max_awake`"
+
+
+def findings(status: Status, facts: Facts) -> Iterator[Finding]:
+    """Yields the findings of all destinations."""
+    for name in facts.unregistered:
+        cause = "configured but not registered, so no job is routed to it"
+        yield finding("destination_unregistered", name, cause, _SYNC)
+    for each in status.destinations:
+        if each.registered or each.name != FAULT_DESTINATION:
+            yield from _Rule(each, status, facts).findings()
+
+
+def last_error(destination: DestinationStatus, facts: Facts) -> LastError | None:
+    """Returns the newest error that a replica or an undelivered job knows."""
+    jobs, condition = facts.jobs.get(destination.name, NamedJobs()), destination.condition
+    known = filter(None, (jobs.failure, jobs.death, condition.error if condition else None))
+    return max(known, key=lambda error: error.at, default=None)
+
+
+class _Rule:
+    """One destination. Of the reasons for which its jobs wait, it reports the first, which explains the others."""
+
+    def __init__(self, destination: DestinationStatus, status: Status, facts: Facts) -> None:
+        self._it, self._status, self._facts = destination, status, facts
+        self._row = facts.registry.get(destination.name)
+        self._jobs = facts.jobs.get(destination.name, NamedJobs())
+        self._name = shell_word(destination.name, "NAME")
+        self._waiting = destination.due + destination.later + destination.running + destination.blocked
+        self._late_s = LATE_S + (status.asleep.every_s if status.asleep else 0.0)
+        condition = destination.condition
+        self._has_replica = condition is not None and bool(condition.replicas or condition.asleep)
+
+    def findings(self) -> Iterator[Finding]:
+        waits = self._orphaned() or self._paused() or self._unserved() or self._failing()
+        waits = waits or self._some_failing() or self._overdue()
+        return filter(None, (waits, self._expired(), self._dead(), self._outdated(), self._disagreement()))
+
+    def _found(self, code: Code, cause: str, remedy: str, since: datetime | None = None) -> Finding:
+        return finding(code, self._it.name, cause, remedy, since)
+
+    # Why jobs wait
+
+    def _orphaned(self) -> Finding | None:
+        it = self._it
+        is_wanted = self._has_replica or it.name in self._facts.unregistered or (it.registered and not it.retired)
+        if is_wanted or not self._waiting:
+            return None
+        return self._found(
+            "jobs_orphaned",
+            f"{'retired' if it.retired else 'not registered'}, and no replica sends its waiting jobs",
+            f"configure it and run `relay sync`, or give them up with `relay job cancel --destination {self._name}`",
+            self._due_since(),
+        )
+
+    def _paused(self) -> Finding | None:
+        it, row = self._it, self._row
+        if it.paused_why is None or row is None or (it.retired and not self._waiting):
+            return None
+        wait = f", or wait until {instant(row.paused_until)}" if row.paused_until else ""
+        remedy = f"when its receiver is ready, run `relay resume {self._name}`{wait}"
+        return self._found("destination_paused", f"paused ({it.paused_why})", remedy, row.paused_at)
+
+    def _unserved(self) -> Finding | None:
+        it, row = self._it, self._row
+        if self._has_replica or not self._status.is_served or it.retired or row is None:
+            return None
+        # A rollout registers a destination before it starts the replicas that have it.
+        if self._facts.age_s(row.synced_at) < ROLLOUT_S and not self._is_late():
+            return None
+        remedy = f"start replicas that have it, or stop routing to it with `relay sync --retire {self._name}`"
+        return self._found("destination_unserved", "no replica has it configured", remedy, self._due_since())
+
+    def _failing(self) -> Finding | None:
+        """No attempt has succeeded since the last failures, and jobs are affected."""
+        it, row = self._it, self._row
+        # Another database's job may have caused either.
+        is_open = it.condition is not None and (it.condition.breaker == "open" or it.condition.wait_s >= LATE_S)
+        has_failed = it.failing_since is not None or (row is not None and row.failing)
+        # After a failure that is not charged, such as that of a token, a job counts as scheduled.
+        is_held = it.scheduled and it.condition is not None and it.condition.breaker != "closed"
+        waits = it.due or it.retrying or it.running or is_held
+        has_victims = waits or (not it.retired and (it.dead or it.discarded_last_hour.get("expired")))
+        if not (has_victims and (is_open or (has_failed and self._is_more_than_a_retry()))):
+            return None
+        error = it.last_error.detail if it.last_error else row.failing_why if row else None
+        cause = f"its attempts fail ({error or obstacle(it.condition) or 'with an unknown error'})"
+        then = f"`relay job retry --destination {self._name}`"
+        if it.condition is not None and it.condition.breaker != "closed":
+            then = f"`relay resume {self._name} --now` and {then}"
+        remedy = f"{remedy_for(it.last_error or error)}; test it with `relay ping {self._name}`"
+        return self._found(
+            "destination_failing", cause, f"{remedy}, then run {then}" if waits else remedy, it.failing_since
+        )
+
+    def _is_more_than_a_retry(self) -> bool:
+        it, condition = self._it, self._it.condition
+        has_delivered = it.done_per_s > 0 or (it.last_hour is not None and it.last_hour.success_ratio > 0)
+        if self._is_one_job():
+            return False
+        return (
+            not has_delivered
+            or it.failing_since is None  # a resume has reset it after a long outage
+            or self._facts.age_s(it.failing_since) >= LATE_S
+            or (condition is not None and condition.breaker == "half_open")
+            or (it.retrying >= _SEVERAL and (condition is None or condition.breaker != "held"))
+        )
+
+    def _is_one_job(self) -> bool:
+        """Whether only one job fails, and another was delivered since it first did."""
+        it, first = self._it, self._jobs.failing_since
+        if it.due + it.retrying + it.running != 1 or first is None or it.failing_since is None:
+            return False
+        # Otherwise a beat would have recorded its first failure within seconds.
+        return (it.failing_since - first).total_seconds() > ALIVE_S
+
+    def _some_failing(self) -> Finding | None:
+        """Other jobs are delivered."""
+        jobs, traffic = self._jobs, self._it.last_5_min
+        if jobs.failing_id is None:
+            return None
+        error = jobs.failure.detail if jobs.failure else None
+        share = 1 - traffic.success_ratio if traffic else 0.0
+        if traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES:
+            cause = f"in the last 5 minutes {100 * share:.0f} % of its attempts failed, as for job {jobs.failing_id}"
+        elif self._facts.age_s(jobs.failing_since) >= (LATE_S if (jobs.failing_attempts or 0) >= _SEVERAL else STUCK_S):
+            cause = f"job {jobs.failing_id} has failed {counted(jobs.failing_attempts or 1, 'time')}"
+        else:
+            return None
+        cause += f" ({error})" if error else ""
+        if behind := sum(lane.behind for lane in self._status.lanes if lane.holder == jobs.failing_id):
+            cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
+        remedy = (
+            f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; then run "
+            f"`relay job retry --destination {self._name}`"
+        )
+        return self._found("jobs_failing", cause, remedy, jobs.failing_since)
+
+    def _overdue(self) -> Finding | None:
+        it, facts = self._it, self._facts
+        if not self._has_replica:
+            return None
+        if facts.age_s(self._jobs.lease_end) >= self._late_s:
+            cause = "a job's lease has expired, and no replica takes it back"
+            remedy = "end the transaction that has locked its row, or that of its entity's next job"
+            return self._found("jobs_overdue", cause, remedy, self._jobs.lease_end)
+        if self._is_late():
+            cause = f"jobs start late, with {counted(it.due, 'job', cap=self._status.cap)} due"
+            cause += f" ({why})" if (why := obstacle(it.condition)) else ""
+            return self._found("jobs_overdue", cause, self._against_lateness(), self._due_since())
+        for lane in self._status.lanes:
+            if lane.destination == it.name and lane.why in {"due", "running"} and lane.age_s >= STUCK_S + self._late_s:
+                cause = f"the entity of job {lane.holder} gets jobs faster than they are delivered one by one"
+                remedy = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
+                return self._found("jobs_overdue", cause, remedy, facts.before(lane.age_s))
+        return None
+
+    def _against_lateness(self) -> str:
+        condition = self._it.condition
+        if condition is not None and condition.breaker != "closed":
+            return f"wait for the receiver, or end that wait with `relay resume {self._name} --now`"
+        if condition is not None and condition.limit:
+            return "raise that limit if the receiver can take more, or wait"
+        return _ASLEEP if self._status.asleep else _SLOW if self._it.running else _IDLE
+
+    def _is_late(self) -> bool:
+        return (self._it.oldest_due_age_s or 0.0) > self._late_s
+
+    def _due_since(self) -> datetime | None:
+        age_s = self._it.oldest_due_age_s
+        return None if age_s is None else self._facts.before(age_s)
+
+    # What can be wrong besides
+
+    def _expired(self) -> Finding | None:
+        if not (jobs := self._it.discarded_last_hour.get("expired")):
+            return None
+        cause = f"in the last hour, {counted(jobs, 'job')} expired before a delivery"
+        remedy = "remove what held them up, or allow more time with `max_age_s` or `expires_at`; this ends in an hour"
+        return self._found("jobs_expired", cause, remedy)
+
+    def _dead(self) -> Finding | None:
+        it, jobs, cap = self._it, self._jobs, self._status.cap
+        if not it.dead:
+            return None
+        cause = counted(it.dead, "dead letter", cap=cap)
+        cause += f", blocking {counted(it.standing_lanes, 'entity', 'entities', cap=cap)}" if it.standing_lanes else ""
+        cause += f" (job {jobs.dead_id}: {jobs.death.detail})" if jobs.death else ""
+        remedy = (
+            f"remove the cause and run `relay dead redrive --destination {self._name}`, or give them up with "
+            f"`relay dead discard --destination {self._name}`"
+        )
+        return self._found("dead_letters", cause, remedy, jobs.dead_since)
+
+    def _outdated(self) -> Finding | None:
+        """The registry lacks topics of this configuration, and no rollout explains that."""
+        row, expected = self._row, self._facts.expected
+        if row is None or (topics := expected.topics.get(self._it.name)) is None:
+            return None
+        if row.generation > expected.generation or self._facts.age_s(row.synced_at) < ROLLOUT_S:
+            return None
+        if self._it.retired:
+            return self._found("destination_unregistered", "configured but retired", _SYNC)
+        if missing := sorted(set(topics) - set(row.topics)):
+            cause = f"configured with {some_of(missing)}, but registered without, so it misses these jobs"
+            return self._found("destination_unregistered", cause, _SYNC)
+        return None
+
+    def _disagreement(self) -> Finding | None:
+        if (found := self._it.disagreement) is None:
+            return None
+        cause, _, remedy = described(found).rpartition(": ")
+        return self._found("replicas_disagree", cause, remedy, self._facts.before(found.for_s))

@@ -1,0 +1,88 @@
+"""The findings about one database that concern no single destination. No I/O."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime
+
+from relay.model.capture import FAULT_DESTINATION
+from relay.model.finding import Code, Finding, finding
+from relay.operator.capture.listing import about_faulty_jobs
+from relay.operator.findings.facts import Facts
+from relay.operator.findings.of_destination import STUCK_S
+from relay.operator.status import Status
+from relay.text.counts import counted, some_of
+
+
+def findings(status: Status, facts: Facts) -> Iterator[Finding]:
+    """Yields them all."""
+    yield from map(of_tables, facts.table_problems)
+    if not status.is_served:
+        remedy = "start one with `relay run`; if replicas run, their log says why they cannot use the database"
+        yield finding("no_replica", "replicas", "no replica serves this database", remedy, facts.sampled_at)
+    yield from _reported(facts)
+    if status.unrouted:
+        yield _unrouted(status, facts)
+    yield from _captures(status, facts)
+    yield from _endpoints(status, facts)
+    if holder := status.vacuum_holder:
+        yield finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
+
+
+def of_tables(sentence: str) -> Finding:
+    """Returns the finding for a problem of the relay's tables that stops a replica."""
+    return _split("tables_unusable", "outbox", sentence)
+
+
+def _split(code: Code, subject: str, sentence: str, since: datetime | None = None) -> Finding:
+    """For a sentence that other commands print too, and that has its remedy after a colon."""
+    cause, _, remedy = sentence.partition(": ")
+    return finding(code, subject, cause, remedy, since)
+
+
+def _reported(facts: Facts) -> Iterator[Finding]:
+    """One finding for each code, however many replicas report it."""
+    by_code = defaultdict[Code, dict[str, Finding]](dict)
+    for replica, reported in facts.reported.items():
+        for each in reported:
+            by_code[each.code][replica] = each
+    for by_replica in by_code.values():
+        first = min(by_replica.values(), key=lambda each: each.since or facts.now)
+        yield replace(first, cause=f"at {some_of(list(by_replica), 3)}, {first.cause}")
+
+
+def _unrouted(status: Status, facts: Facts) -> Finding:
+    jobs = counted(status.unrouted, "unrouted job", cap=status.cap)
+    cause = f"{jobs}, the first with the topic {facts.unrouted_topic}" if facts.unrouted_topic else jobs
+    remedy = (
+        "add the topic to a destination, and run `relay sync` and `relay route`; or give them up with "
+        "`relay job cancel --unrouted`"
+    )
+    return finding("jobs_unrouted", "routing", cause, remedy, facts.unrouted_since)
+
+
+def _captures(status: Status, facts: Facts) -> Iterator[Finding]:
+    for capture in facts.captures:
+        yield from (_split("capture_broken", capture.table, each.sentence) for each in capture.problems)
+    for each in status.destinations:
+        if each.name == FAULT_DESTINATION and not each.registered and (jobs := each.due + each.later):
+            since = facts.before(each.oldest_due_age_s or 0.0)
+            yield _split("capture_rows_unusable", "captures", about_faulty_jobs(jobs, cap=status.cap), since)
+
+
+def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
+    """Only what the operator has to repair, which a customer's outage is not."""
+    if (endpoints := status.endpoints) is None:
+        return
+    if endpoints.proxy_down:
+        remedy = "the jobs of endpoints wait until it is repaired, which `relay check` tests"
+        yield finding("proxy_down", "endpoints", endpoints.proxy_down, remedy)
+    if endpoints.outage:
+        cause, _, remedy = endpoints.outage.partition("; ")
+        yield finding("endpoints_failing", "endpoints", cause, remedy)
+    is_late = facts.age_s(facts.endpoints_due_since) >= STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
+    is_unusable = any(each.code == "endpoints_unusable" for reported in facts.reported.values() for each in reported)
+    if is_late and status.is_served and endpoints.last_5_min is None and not (endpoints.proxy_down or is_unusable):
+        cause = "jobs of healthy endpoints are due, but no endpoint has got a request for 5 minutes"
+        remedy = "start replicas whose configuration has the section endpoints; if they have it, their log says why"
+        yield finding("endpoints_overdue", "endpoints", cause, remedy, facts.endpoints_due_since)

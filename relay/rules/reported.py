@@ -1,0 +1,54 @@
+"""The findings that a replica reports about itself, and their form in outbox.replica and outbox.visit."""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from relay.model.finding import Code, Finding, finding
+from relay.text.escaping import escaped
+
+#: Their key in a replica's `state`. No destination can have this name.
+OWN_KEY = "(replica)"
+#: The subject of the findings about the list of databases.
+LIST = "databases.listed"
+_LONGEST_CAUSE = 500
+_SUBJECTS: Mapping[Code, str] = {
+    "configuration_refused": "configuration",
+    "database_list_faulty": LIST,
+    "endpoints_unusable": "endpoints",
+    "replica_failing": "replicas",
+}
+_REMEDIES: Mapping[Code, str] = {
+    "configuration_refused": "correct the file, which replicas then read by themselves; their log names each fault",
+    "database_list_faulty": "correct the list or its query; the log of the replicas names each fault",
+    "endpoints_unusable": "`relay check` says if endpoints.keys lacks a key; correct the configuration, and restart",
+    "replica_failing": "`relay check` names a missing grant; otherwise end the lock or mend the trigger that causes it",
+}
+
+
+class OwnFindings:
+    """What is wrong with this replica, and since when."""
+
+    def __init__(self) -> None:
+        self._causes: dict[Code, tuple[str, float]] = {}
+
+    def note(self, code: Code, cause: str | None, now_epoch_s: float) -> bool:
+        """Records the cause of a finding, or None for its end. Returns whether it has begun or ended."""
+        before = self._causes.pop(code, None)
+        if cause is not None:
+            # jsonb refuses some characters, and a beat must not fail because of a file's content.
+            self._causes[code] = escaped(cause[:_LONGEST_CAUSE]), before[1] if before else now_epoch_s
+        return (before is None) != (cause is None)
+
+    def published(self) -> list[dict[str, object]]:
+        """Returns them as JSON."""
+        return [{"code": code, "cause": cause, "since": since} for code, (cause, since) in self._causes.items()]
+
+
+def received(published: Sequence[Mapping[str, Any]]) -> list[Finding]:
+    """Returns the findings in that JSON, without the codes of later releases."""
+    return [
+        finding(code, _SUBJECTS[code], each["cause"], _REMEDIES[code], datetime.fromtimestamp(each["since"], UTC))
+        for each in published
+        if (code := each["code"]) in _SUBJECTS
+    ]

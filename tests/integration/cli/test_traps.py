@@ -1,0 +1,48 @@
+"""`relay check` warns of settings that are valid, but do something else than was meant."""
+
+import json
+
+import pytest
+
+from tests.integration.cli.conftest import configure
+from tests.support.databases import run
+
+AMOUNT = {"path": "$.amount", "gt": 100}
+OF_RELAY = {"path": "$.type", "prefix": "relay."}
+
+
+async def warnings(relay, configured, about, dsn=None, **settings):
+    ops = {"url": "http://127.0.0.1:9/", "signed": False, **settings}
+    configure(configured, more=f"  ops: {json.dumps(ops)}\n")
+    result = await relay("check", "--json", **({"RELAY_DATABASE_DSN": dsn} if dsn else {}))
+    assert result.code == 0, result.out
+    return [each["sentence"] for each in result.lines if each["sentence"].startswith(f"destinations.ops.{about}")]
+
+
+@pytest.mark.parametrize(
+    ("topics", "written", "warns"),
+    [
+        (["order.*", "relay.*"], AMOUNT, True),
+        (["relay.job.dead"], {"all": [OF_RELAY, {"not": {"path": "$.type", "eq": "relay.job.dead"}}]}, True),
+        (["order.*", "relay.*"], {"any": [AMOUNT, OF_RELAY]}, False),
+        (["relay.*"], {"not": {"path": "$.destination", "eq": "search"}}, False),
+        (["*"], AMOUNT, False),
+    ],
+)
+async def test_a_filter_that_passes_no_event_of_the_relay(relay, configured, topics, written, warns):
+    found = await warnings(relay, configured, "filter", topics=topics, filter=written)
+    assert ["discards every event about the relay" in each for each in found] == [True] * warns
+
+
+@pytest.mark.parametrize(("entry", "warns"), [("pages.delete", True), ("pages.deleted", False)])
+async def test_an_entry_of_requests_that_misses_the_topics_of_a_captured_table(
+    relay, configured, several, entry, warns
+):
+    dsn = several("shop")["shop"]
+    await run(dsn, "CREATE TABLE pages (id int PRIMARY KEY); SELECT outbox.capture('pages')")
+    requests = {
+        "pages.*": {"method": "PUT", "path": "/{entity_id}"},
+        entry: {"method": "DELETE", "path": "/{entity_id}"},
+    }
+    found = await warnings(relay, configured, "requests", dsn, topics=["pages.*"], requests=requests)
+    assert ["pages.deleted as PUT" in each for each in found] == [True] * warns

@@ -1,0 +1,58 @@
+"""What is normal needs no attention on any surface."""
+
+import pytest
+
+from tests.support.cases import long_except
+from tests.support.receiver import status
+from tests.system.findings.watched import MODES
+from tests.system.findings.ways import ALL_DONE, FAILED, insert_for_tenants, refusing, with_endpoints
+
+pytestmark = pytest.mark.parametrize("mode", long_except(MODES, "sleeping"))
+
+
+async def test_one_retry_among_deliveries_and_a_scheduled_job_with_one_behind_it(it):
+    it.receiver.answer = refusing("unlucky", 500)
+    await it.start()
+    await it.insert(5)
+    await it.until(ALL_DONE)
+    await it.insert(idempotency_key="'unlucky'")
+    await it.insert(entity_key="'a'", run_at="now() + interval '1 d'")
+    await it.insert(entity_key="'a'", created_at="now() - interval '1 h'")
+    await it.until(FAILED)
+    await it.until("SELECT count(*) = 1 FROM outbox.job WHERE status = 'blocked'")
+    await it.shows()
+    [shop] = (await it.api("/databases/north/status" if it.name else "/status"))["destinations"]
+    assert (shop["status"]["retrying"], shop["status"]["scheduled"], shop["status"]["later"]) == (1, 1, 2)
+
+
+async def test_a_rollout_that_adds_one_destination_and_retires_another(it):
+    hook = {"url": it.receiver.url(), "topics": ["audit.*"]}
+    await it.start(others={"old": hook})
+    await it.sql("UPDATE outbox.destination SET registered_at = now() - interval '1 d'")
+    # The running replica keeps the previous configuration.
+    replica, previous, it.replica = it.replica, it.file.read_text(), None
+    it.configure(others={"new": hook})
+    it.file.write_text(previous)
+    it.replica = replica
+    await it.succeeds("sync", "--retire", "old")
+    await it.shows()
+
+
+async def test_a_scheduled_job_after_the_only_failed_one_was_given_up(it):
+    it.receiver.answer = status(500)
+    await it.start()
+    await it.insert()
+    await it.insert(run_at="now() + interval '7 d'")
+    await it.shows("destination_failing")
+    await it.succeeds("job", "cancel", "1", *(("--database", it.name) if it.name else ()))
+    await it.shows()
+
+
+async def test_one_customers_outage(it):
+    it.receiver.answer = status(500)
+    await with_endpoints(it, 1, it.receiver.url(), retry={"base_s": 7_200, "cap_s": 7_200})
+    await insert_for_tenants(it)
+    await it.until("SELECT failing_since IS NOT NULL FROM outbox.endpoint")
+    await it.shows()
+    assert (await it.replica.event("endpoint_attempts_failed"))["endpoints"] == 1
+    assert it.replica.logged("destination_failing") == []

@@ -1,0 +1,45 @@
+"""A new installation with a wrong secret, as its log and its overview tell it."""
+
+import re
+
+from tests.support.receiver import accept, status
+from tests.system.findings.ways import ALL_DONE
+
+
+async def test_the_log_has_one_line_at_the_first_failure_and_one_at_the_recovery(it):
+    it.receiver.answer = status(401)
+    await it.start()
+    await it.insert()
+    first = await it.replica.event("destination_failing")
+    assert (first["destination"], first["job"], first["why"], first["level"]) == (
+        "shop",
+        1,
+        "401 Unauthorized",
+        "warning",
+    )
+    await it.insert(70)
+    await it.until("SELECT count(*) = 71 FROM outbox.attempt")
+
+    it.receiver.answer = accept
+    await it.succeeds("job", "retry", "--destination", "shop", "--yes")
+    await it.until(ALL_DONE)
+
+    assert (await it.replica.event("destination_recovered"))["attempts"] == 71
+    told = [each["event"] for each in it.replica.events if each["event"].startswith("destination_")]
+    assert told == ["destination_failing", "destination_recovered"]
+
+
+async def test_the_error_outlasts_the_replica_that_saw_it(it):
+    it.receiver.answer = status(401)
+    await it.start()
+    await it.insert(23)
+    await it.until("SELECT count(*) = 23 FROM outbox.attempt")
+    await it.restart()
+    await it.shows("destination_failing")
+
+    [row] = re.findall(r'<tr role="row" class="failing">.*?</tr>', page := await it.page("/"), re.DOTALL)
+    assert [each for each in (">failing<", "401 Unauthorized", 'due=retrying">23<') if each not in row] == []
+    assert page.index("<caption>Destinations") < page.index('class="charts"')
+    assert re.search(r"LAST ERROR.*\nshop .* status: 401 Unauthorized", (await it.command("status")).output)
+    assert (await it.command("status")).code == 0
+    assert (await it.command("status", "shop", "--fail-on-findings")).code == 8

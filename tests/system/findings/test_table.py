@@ -1,0 +1,38 @@
+"""The table of ways is complete: it covers the states, the codes and the alerts, and so do the pages."""
+
+import re
+
+import yaml
+
+from relay.model.finding import LEVELS
+from relay.rules.topics import EVENT_TOPICS
+from tests.support.pages import inline_code, table, text
+from tests.system.findings.ways import WAYS
+
+RUNBOOK = "docs/operate/runbook.md"
+
+
+def test_each_code_has_a_way():
+    assert {way.codes[0] for way in WAYS.values()} == set(LEVELS)
+
+
+def test_each_state_but_done_has_a_way():
+    states = {state for _, to, *_ in table("ARCHITECTURE.md", "from") for state in inline_code(to)}
+    assert {way.state for way in WAYS.values()} - {None} == states - {"done"}
+
+
+def test_the_runbook_begins_with_each_code_and_its_level():
+    assert [(inline_code(code)[0], level) for code, level, _ in table(RUNBOOK, "finding")] == list(LEVELS.items())
+    assert re.findall(r"^### (.+)", text(RUNBOOK), re.MULTILINE)[: len(LEVELS)] == list(LEVELS)
+
+
+def test_each_alert_has_a_finding_or_a_reason():
+    [group] = yaml.safe_load(text("charts/relay/rules/relay.yaml"))["groups"]
+    rows = {inline_code(alert)[0]: found for alert, found in table("docs/operate/alerts.md", "this alert")}
+    assert sorted(rows) == sorted(rule["alert"] for rule in group["rules"])
+    for alert, found in rows.items():
+        assert re.match(r"none, since \w+", found) or LEVELS.keys() >= set(inline_code(found)) != set(), alert
+
+
+def test_the_check_of_filters_knows_each_event():
+    assert tuple(re.findall(r"^### (relay\.\S+)", text("docs/operate/events.md"), re.MULTILINE)) == EVENT_TOPICS

@@ -1,0 +1,433 @@
+"""The table: every way in which a job does not arrive.
+
+Each row breaks an installation, receives the finding at its `yield`, and then applies the remedy.
+"""
+
+# ruff: noqa: S608 - the statements are made of constants
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from aiohttp import web
+
+from tests.integration.database.fleets import disagree
+from tests.support.connect_proxy import ConnectProxy
+from tests.support.databases import connected, dbname, run
+from tests.support.endpoints import KEY, OTHER_KEY, SECTION
+from tests.support.listing import Control
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver, accept, status
+from tests.system.findings.watched import HOURS, MODES
+
+AWAKE, SEVERAL = ("single", "several"), ("several", "sleeping")
+LONG_AGO = "now() - interval '20 min'"
+ALL_DONE = "SELECT bool_and(status IN ('done', 'discarded')) FROM outbox.job"
+FAILED = "SELECT count(*) > 0 FROM outbox.attempt"
+TABLE = "CREATE TABLE orders (id text PRIMARY KEY, note text); SELECT outbox.capture('orders', topic => 'order')"
+
+
+class Way(NamedTuple):
+    """The jobs wait in `state`, or do not exist if that is None. The first of `codes` has the remedy."""
+
+    steps: Callable
+    state: str | None
+    codes: tuple[str, ...]
+    modes: tuple[str, ...]
+    #: Whether the overview of a single one of several databases can know it.
+    of_one: bool
+    #: The exit code of `relay check`, which these faults have always had.
+    checked: int
+
+
+WAYS: dict[str, Way] = {}
+
+
+def way(state, *codes, modes=MODES, of_one=True, checked=0):
+    def add(steps):
+        WAYS[steps.__name__] = Way(steps, state, codes, modes, of_one, checked)
+
+    return add
+
+
+def refusing(key, number):
+    """A receiver that answers one job with this status."""
+
+    async def answer(arrival):
+        return web.Response(status=number if arrival.key == key else 204)
+
+    return answer
+
+
+@way("pending", "destination_failing")
+async def wrong_secret_and_one_job_whose_retry_is_hours_away(it):
+    it.receiver.answer = status(401)
+    await it.start()
+    await it.insert()
+    finding = yield
+    assert (finding["subject"], finding["level"], bool(finding["since"])) == ("shop", "critical", True)
+    assert ("401" in finding["cause"], finding["remedy"].index("secret") < 60) == (True, True)
+    it.receiver.answer = accept
+    await it.apply(finding, "ping", "job retry")
+    await it.until(ALL_DONE)
+
+
+@way("pending", "destination_failing")
+async def receiver_is_down(it):
+    await it.start({"url": f"http://127.0.0.1:{free_port()}/"})
+    await it.insert(3)
+    finding = yield
+    assert "cannot connect" in finding["remedy"]
+    it.configure()
+    await it.replica.event("configuration_read")
+    await it.apply(finding, "ping", "job retry")
+    await it.until(ALL_DONE)
+
+
+@way("blocked", "jobs_failing")
+async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
+    it.receiver.answer = refusing("poison", 422)
+    await it.start()
+    await it.insert(entity_key="'a'", idempotency_key="'poison'")
+    await it.insert(2, entity_key="'a'")
+    await it.until(FAILED)
+    await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
+    await it.insert()
+    finding = yield
+    assert finding["cause"].startswith("job 1 has failed 1 time (422 ")
+    assert finding["cause"].endswith("with 2 jobs behind it")
+    it.receiver.answer = accept
+    await it.apply(finding, "job show", "job retry")
+    await it.until(ALL_DONE)
+
+
+@way("dead", "dead_letters")
+async def dead_letter_blocks_its_entity(it):
+    it.receiver.answer = refusing("poison", 422)
+    await it.start({"permanent_statuses": [422]})
+    await it.insert(entity_key="'a'", idempotency_key="'poison'")
+    await it.insert(entity_key="'a'")
+    await it.until(FAILED)
+    await it.insert()
+    finding = yield
+    assert finding["cause"].startswith("1 dead letter, blocking 1 entity (job 1: 422 ")
+    it.receiver.answer = accept
+    await it.apply(finding, "dead redrive")
+    await it.until(ALL_DONE)
+
+
+@way("dead", "dead_letters", "destination_failing")
+async def only_job_is_dead_and_is_given_up(it):
+    it.receiver.answer = status(500)
+    await it.start({"retry": {"max_attempts": 1}})
+    await it.insert()
+    await it.apply((yield), "dead discard")
+
+
+@way("discarded", "jobs_expired")
+async def jobs_expire_behind_a_rate_limit(it):
+    await it.start({"max_age_s": 1, "rate_per_s": 0.001})
+    await it.insert(5)
+    await it.until(ALL_DONE)
+    assert "`max_age_s`" in (yield)["remedy"]
+    await it.sql("UPDATE outbox.traffic SET at = at - interval '1 h' WHERE step = 'minute'")
+
+
+@way("pending", "destination_failing", modes=("several",))
+async def another_database_has_got_a_long_retry_after(it):
+    it.receiver.answer = status(429, **{"Retry-After": "3000"})
+    await it.start()
+    await run(it.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
+    await it.receiver.wait_for(1)
+    await it.shows("destination_failing", of_one=False)
+    await it.succeeds("job", "cancel", "1", "--database", "south")
+    await it.insert()
+    finding = yield
+    assert "Retry-After" in finding["cause"]
+    it.receiver.answer = accept
+    await it.apply(finding, "resume")
+    await it.until(ALL_DONE)
+
+
+@way("running", "replica_failing", modes=AWAKE)
+async def outcomes_cannot_be_written(it):
+    await it.start()
+    await it.sql(
+        "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE insufficient_privilege; END';"
+        "CREATE TRIGGER audit AFTER UPDATE ON outbox.job FOR EACH ROW WHEN (NEW.status = 'done')"
+        " EXECUTE FUNCTION audit()"
+    )
+    await it.insert()
+    assert "the loop settle fails every time (insufficient_privilege)" in (yield)["cause"]
+    await it.sql("DROP TRIGGER audit ON outbox.job")
+    await it.until(ALL_DONE)
+
+
+@way("pending", "destination_paused")
+async def receiver_answers_410(it):
+    it.receiver.answer = status(410)
+    await it.start({"retry": {"base_s": 0.05}})
+    await it.insert()
+    finding = yield
+    it.receiver.answer = accept
+    await it.apply(finding, "resume")
+    await it.until(ALL_DONE)
+
+
+@way("pending", "jobs_overdue")
+async def rate_limit_is_too_low(it):
+    await it.start({"rate_per_s": 0.001})
+    await it.insert(5, created_at=LONG_AGO)
+    finding = yield
+    assert "limit" in finding["remedy"]
+    it.configure()
+    await it.until(ALL_DONE)
+
+
+@way("running", "jobs_overdue", modes=AWAKE)
+async def lease_has_expired_and_its_row_is_locked(it):
+    await it.prepare()
+    await it.insert()
+    await it.sql(f"UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'gone', locked_until = {LONG_AGO}")
+    other = await it.stack.enter_async_context(connected(it.dsn))
+    await other.execute("BEGIN; SELECT FROM outbox.job FOR UPDATE")
+    await it.restart()
+    assert "end the transaction" in (yield)["remedy"]
+    await other.execute("ROLLBACK")
+    await it.until(ALL_DONE)
+
+
+@way("unrouted", "jobs_unrouted")
+async def nobody_subscribes(it):
+    await it.start()
+    await it.insert(topic="'invoice.sent'")
+    finding = yield
+    assert finding["cause"] == "1 unrouted job, the first with the topic invoice.sent"
+    it.configure({"topics": ["order.*", "invoice.sent"]})
+    await it.apply(finding, "sync", "route")
+    await it.until(ALL_DONE)
+
+
+@way("pending", "jobs_orphaned")
+async def producer_misspells_the_destination(it):
+    await it.start()
+    await it.insert(destination="'shpo'")
+    await it.apply((yield), "job cancel")
+
+
+@way(None, "destination_unregistered")
+async def destination_is_added_without_a_sync(it):
+    await it.start()
+    it.configure(others={"audit": {"url": it.receiver.url(), "topics": ["*"]}})
+    finding = yield
+    assert finding["subject"] == "audit"
+    await it.apply(finding, "sync")
+    await it.succeeds("sync")  # for the second database
+
+
+@way(None, "destination_unregistered")
+async def topic_is_added_without_a_sync(it):
+    await it.start()
+    await it.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
+    it.configure({"topics": ["order.*", "invoice.sent"]})
+    finding = yield
+    assert "invoice.sent" in finding["cause"]
+    await it.apply(finding, "sync")
+
+
+@way("pending", "destination_unserved", checked=1)
+async def destination_is_removed_without_being_retired(it):
+    await it.prepare(others={"audit": {"url": it.receiver.url(), "topics": ["audit.*"]}})
+    await it.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
+    it.configure()
+    await it.restart()
+    await it.apply((yield), "sync --retire")
+    await it.succeeds("sync", "--retire", "audit")  # for the second database
+
+
+@way("pending", "no_replica")
+async def no_replica_runs(it):
+    await it.prepare()
+    await it.insert()
+    assert "`relay run`" in (yield)["remedy"]
+    await it.restart()
+    await it.until(ALL_DONE)
+
+
+@way(None, "capture_broken", checked=1)
+async def trigger_of_a_capture_is_disabled(it):
+    await it.start()
+    await it.sql(f"{TABLE}; ALTER TABLE orders DISABLE TRIGGER USER; INSERT INTO orders VALUES ('missed')")
+    finding = yield
+    assert finding["subject"] == "public.orders"
+    await it.sql("SELECT outbox.capture('orders', topic => 'order')")
+    await it.apply(finding, "capture snapshot")
+    await it.receiver.wait_for(1)
+
+
+@way("pending", "capture_rows_unusable")
+async def tenant_of_a_captured_row_is_empty(it):
+    await it.start()
+    await it.sql(TABLE.replace("'order'", "'order', columns => '{id}', tenant => 'note'"))
+    await it.sql("INSERT INTO orders VALUES ('nobody', '')")
+    await it.apply((yield), "job list", "job cancel")
+
+
+@way(None, "configuration_refused")
+async def changed_configuration_is_invalid(it):
+    await it.start()
+    it.file.write_text(it.file.read_text().replace('"topics"', '"topic"'))
+    await it.replica.event("configuration_refused")
+    assert "at one-" in (yield)["cause"]
+    it.configure()
+
+
+@way("pending", "tables_unusable", modes=AWAKE, checked=1)
+async def rule_rewrites_the_statements_of_the_relay(it):
+    await it.start()
+    await it.sql("CREATE RULE keep AS ON DELETE TO outbox.attempt DO INSTEAD NOTHING")
+    await it.sql((yield)["remedy"])
+
+
+@way("pending", "replicas_disagree", modes=AWAKE)
+async def second_fleet_has_another_url(it):
+    await it.start()
+    async with connected(it.dsn) as connection:
+        await disagree(connection, "shop")
+    assert "stop those that do not belong here" in (yield)["remedy"]
+    await it.sql("DELETE FROM outbox.replica WHERE name IN ('here', 'there')")
+
+
+@way("pending", "vacuum_held_back", modes=("single",))
+async def transaction_is_forgotten(it):
+    await it.start()
+    other = await it.stack.enter_async_context(connected(it.dsn))
+    await other.execute("BEGIN; SELECT pg_current_xact_id()")
+    await it.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
+    await it.sql((yield)["remedy"].partition("run ")[2])
+    await other.close()
+
+
+# Endpoints
+
+
+async def with_endpoints(it, tenants, url, **section):
+    it.installation.environment |= {"ENDPOINT_KEY": KEY, "OTHER_KEY": OTHER_KEY}
+    await it.start(endpoints=SECTION | section)
+    await it.sql("SELECT outbox.add_endpoint('t' || n, %s) FROM generate_series(1, %s) n", url, tenants)
+
+
+async def insert_for_tenants(it, **columns):
+    for (tenant,) in await it.sql("SELECT tenant FROM outbox.endpoint"):
+        await it.insert(topic="'invoice.sent'", tenant=f"'{tenant}'", **columns)
+
+
+@way("pending", "endpoints_failing")
+async def endpoints_of_many_tenants_fail(it):
+    it.receiver.answer = status(503)
+    await with_endpoints(it, 5, it.receiver.url(), retry={**SECTION["retry"], "base_s": 2, "cap_s": 2})
+    await insert_for_tenants(it)
+    yield
+    it.receiver.answer = accept
+    await it.until(ALL_DONE)
+
+
+@way("pending", "endpoints_unusable", modes=("single",), checked=1)
+async def key_of_the_endpoints_is_missing(it):
+    await with_endpoints(it, 1, it.receiver.url())
+    await it.until("SELECT bool_and(key_id IS NOT NULL) FROM outbox.endpoint")
+    it.configure(endpoints=SECTION | {"keys": [{"env": "OTHER_KEY"}]})
+    await it.restart()
+    await insert_for_tenants(it)
+    assert "endpoints.keys" in (yield)["remedy"]
+    it.configure(endpoints=SECTION)
+    await it.restart()
+    await it.until(ALL_DONE)
+
+
+@way("pending", "endpoints_overdue", modes=("single",), checked=1)
+async def replicas_lack_the_section_endpoints(it):
+    await with_endpoints(it, 1, it.receiver.url())
+    it.configure()
+    await it.restart()
+    await insert_for_tenants(it, created_at=LONG_AGO)
+    await it.sql(f"UPDATE outbox.job SET run_at = {LONG_AGO}")
+    yield
+    it.configure(endpoints=SECTION)
+    await it.restart()
+    await it.until(ALL_DONE)
+
+
+@way("pending", "proxy_down", modes=("single",))
+async def proxy_of_the_endpoints_is_down(it):
+    proxy, site = await it.stack.enter_async_context(ConnectProxy()), await it.stack.enter_async_context(Receiver())
+    it.installation.environment["PROXY"] = proxy.url
+    await with_endpoints(it, 1, it.receiver.url(), proxy={"env": "PROXY"}, proxy_test_url=site.url("/test"))
+    await proxy.fail("refused")
+    await insert_for_tenants(it)
+    yield
+    await proxy.work()
+    await it.until(ALL_DONE)
+
+
+# Several databases
+
+
+async def with_list(it):
+    control = Control(it.several("control")["control"])
+    await control.create()
+    await control.add("west", it.several("west")["west"])
+    it.listed = control.section["listed"]
+    await it.start()
+    return control
+
+
+@way(None, "database_list_faulty", modes=SEVERAL, checked=7)
+async def list_cannot_be_read(it):
+    control = await with_list(it)
+    await it.shows()
+    await run(control.dsn, "ALTER TABLE tenants RENAME TO customers")
+    assert "cannot be read" in (yield)["cause"]
+    await run(control.dsn, "ALTER TABLE customers RENAME TO tenants")
+
+
+@way(None, "database_list_faulty", modes=SEVERAL)
+async def list_is_empty(it):
+    control = await with_list(it)
+    await it.shows()
+    [row] = await run(control.dsn, "DELETE FROM tenants RETURNING name, dbname")
+    assert "returns no database" in (yield)["cause"]
+    await run(control.dsn, "INSERT INTO tenants (name, dbname) VALUES (%s, %s)", *row)
+
+
+@way("pending", "database_unavailable", modes=SEVERAL, of_one=False, checked=7)
+async def listed_database_does_not_exist(it):
+    control = await with_list(it)
+    await control.add("east", "dbname=gone")
+    assert (yield)["subject"] == "east"
+    await control.remove("east")
+
+
+@way("pending", "database_duplicate", modes=SEVERAL, of_one=False)
+async def database_is_listed_twice(it):
+    control = await with_list(it)
+    await it.insert()
+    await it.shows()
+    await control.add("again", it.dsn)
+    assert (yield)["subject"] == "again"
+    await control.remove("again")
+
+
+@way("pending", "database_copy", modes=SEVERAL, of_one=False)
+async def copy_is_listed_whose_jobs_have_random_keys(it):
+    await it.prepare({"retry": HOURS})
+    await it.insert(100)
+    copy, server = f"{dbname(it.dsn)}_copy", it.dsns["south"]
+    await run(server, f'CREATE DATABASE "{copy}" TEMPLATE "{dbname(it.dsn)}"')
+    it.stack.push_async_callback(run, server, f'DROP DATABASE "{copy}" WITH (FORCE)')
+    # Neither the newest nor the oldest jobs are still the same.
+    await it.insert(50)
+    await it.sql("DELETE FROM outbox.job WHERE id <= 20")
+    control = await with_list(it)
+    await control.add("staging", f"dbname={copy}")
+    assert (yield)["cause"].startswith("north, staging have the same jobs")
+    await control.remove("staging")
