@@ -38,8 +38,8 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
 
     Checks the configuration, the database, its schema and privileges, clocks and LISTEN, and that the running replicas
     have every registered destination. It asks for the credentials of each destination that has a cloud identity. Exits
-    with 1 if there is a fault, with 0 if there are only warnings. It also shows the findings of `relay status`, each
-    with its code. An outage of a receiver is only a warning.
+    with 1 if there is a fault, with 0 if there are only warnings. It also shows the findings of `relay status`, which
+    --json has in the key findings. An outage of a receiver is only a warning.
 
     Of several databases it checks each, and also their list, the connections that each server must allow, and whether
     their newest jobs have equal idempotency keys.

@@ -59,8 +59,7 @@ def _json_value(value: object) -> str:
 def verdict_text(verdict: Verdict) -> str:
     """A line of `relay check`."""
     level = click.style(f"{verdict.level:7}", fg=_COLOURS[verdict.level])
-    codes = "".join(f" [{code}]" for code in dict.fromkeys(each.code for each in verdict.findings))
-    return f"{level} {verdict.subject}: {escaped(verdict.sentence)}{codes}"
+    return f"{level} {verdict.subject}: {escaped(verdict.sentence)}"
 
 
 def sync_text(synced: Synced) -> str:

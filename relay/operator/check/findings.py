@@ -5,14 +5,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from relay.model.finding import Code, Finding
 from relay.operator.check.verdict import Verdict
 
+# The findings that share the subject of a check. Any other has its code there.
 _SUBJECTS: Mapping[Code, str] = {
     "database_list_faulty": "list",
     "no_replica": "served",
     "destination_unserved": "served",
     "destination_unregistered": "registry",
-    "replica_failing": "replicas",
     "replicas_disagree": "replicas",
-    "configuration_refused": "replicas",
     "capture_broken": "captures",
     "capture_rows_unusable": "captures",
     "proxy_down": "tenants",
@@ -25,7 +24,7 @@ _SUBJECTS: Mapping[Code, str] = {
 def verdict_of(found: Finding) -> Verdict:
     """Most are warnings, since a fault would stop the deployment that ends an outage."""
     sentence = f"{found.subject}: {found.sentence}" if found.destination else found.sentence
-    subject = _SUBJECTS.get(found.code, "delivery")
+    subject = _SUBJECTS.get(found.code, found.code)
     return Verdict(subject, "fault" if found.code == "capture_broken" else "warning", sentence, (found,))
 
 

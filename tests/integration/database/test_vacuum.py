@@ -13,7 +13,9 @@ from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.operator import vacuum
-from relay.operator.status import Status, status
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import examine
+from relay.operator.status import Status
 from relay.telemetry.tally import Tally
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
@@ -46,7 +48,7 @@ def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
         await jobs.add()
         async with asyncio.timeout(PATIENCE_S):
             while True:
-                found = await status(pool, 1)
+                found = await examine(pool, Expected({}, 0))
                 if found.vacuum_holder and found.vacuum_holder.label == label:
                     return found
 
@@ -56,7 +58,7 @@ def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
 async def test_a_young_transaction_is_not_named(pool: Database, holder: Connection, jobs: Jobs) -> None:
     await holder.execute(SNAPSHOT)
     await jobs.add()
-    assert (await status(pool, 1)).vacuum_holder is None
+    assert (await examine(pool, Expected({}, 0))).vacuum_holder is None
 
 
 @pytest.mark.parametrize("statement", [SNAPSHOT, WRITE])
