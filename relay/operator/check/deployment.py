@@ -9,7 +9,7 @@ from relay.model.destination import Destination
 from relay.model.finding import Code, Finding
 from relay.operator.backfill_state import Backfill, all_backfills
 from relay.operator.check.captures import check_captures
-from relay.operator.check.findings import with_the_rest
+from relay.operator.check.findings import verdict_of, with_the_rest
 from relay.operator.check.verdict import Verdict
 from relay.operator.endpoints import checkup
 from relay.operator.findings.facts import Expected
@@ -34,6 +34,7 @@ async def check_deployment(
         *([Verdict("replicas", "warning", ignored)] if ignored else []),
         *await _endpoints(database, settings),
         *([Verdict("tenants", "ok", census.line(tenants.counts))] if tenants else []),
+        *(verdict_of(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations),
         *await _two_phase(database, settings),
     ]

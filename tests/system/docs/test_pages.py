@@ -12,6 +12,7 @@ import pytest
 from relay.cli.main import main
 from relay.config import Settings
 from relay.model.delivery import ErrorClass
+from relay.model.finding import LEVELS
 from relay.operator.ping import TOPIC
 from relay.runtime.serving.database import Condition
 from relay.telemetry.instruments import INSTRUMENTS
@@ -111,6 +112,7 @@ def test_every_setting_that_the_guides_name_exists() -> None:
         | foreign
         | set(ErrorClass)
         | set(get_args(Condition))
+        | set(LEVELS)
         | events
         | {each.name for each in INSTRUMENTS}
     )

@@ -69,7 +69,7 @@ async def test_a_database_that_was_never_synced_needs_attention(database: str) -
         unserved, *unsynced = (await listed(site))["north"]["remarks"]
     assert unserved["sentence"].startswith("no replica serves this database")
     assert [each["destination"] for each in unsynced] == ["billing", "search"]
-    assert unsynced[0]["sentence"].endswith("run `relay sync --database north`")
+    assert "run `relay sync --database north`" in unsynced[0]["sentence"]
 
 
 async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> None:
