@@ -272,8 +272,10 @@ async def test_the_overview_refreshes_itself_if_enabled(window: Open, connection
         await page.get_by_label("Refresh every 10 s").check()
         await page.evaluate("document.activeElement.blur()")
         await connection.execute("UPDATE outbox.destination SET paused_at = NULL, paused_why = NULL")
+        # Otherwise they would be overdue in place of paused.
+        await connection.execute("DELETE FROM outbox.job WHERE destination = 'shipping'")
         await page.clock.run_for(11_000)
-        await expect(page.locator("#told")).to_have_text("5 things need attention")
+        await expect(page.locator("#told")).to_have_text("4 things need attention")
         await expect(page.locator("#live")).not_to_contain_text("maintenance")
 
 
