@@ -284,6 +284,8 @@ async def changed_configuration_is_invalid(it):
 @way("pending", "tables_unusable", modes=AWAKE, checked=1)
 async def rule_rewrites_the_statements_of_the_relay(it):
     await it.start()
+    # A replica would not begin to serve the database after this.
+    await it.shows()
     await it.sql("CREATE RULE keep AS ON DELETE TO outbox.attempt DO INSTEAD NOTHING")
     await it.sql((yield)["remedy"])
 
