@@ -328,7 +328,7 @@ ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route_loaded;
 
 -- Subscribers
 
--- relay/rules/topics.py has the same rule.
+-- relay/rules/matching/topics.py has the same rule.
 CREATE FUNCTION outbox.is_event_topic(topic text) RETURNS boolean
     LANGUAGE plpgsql IMMUTABLE
     SET search_path = pg_catalog, pg_temp

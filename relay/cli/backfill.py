@@ -12,9 +12,9 @@ from relay.cli.runner import actor, async_command, open_database, stop_on_signal
 from relay.cli.voice import addressed, remark
 from relay.config import Settings
 from relay.errors import RelayError
-from relay.operator.backfill import Backfiller
-from relay.operator.registry import no_such_destination
-from relay.operator.selection import Selection
+from relay.operator.destinations.registry import no_such_destination
+from relay.operator.history.backfill import Backfiller
+from relay.operator.jobs.selection import Selection
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 from relay.text.times import TimeRange

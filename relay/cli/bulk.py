@@ -13,10 +13,10 @@ from relay.cli.voice import remark
 from relay.config import Settings
 from relay.database.connection.pool import Database
 from relay.model.endpoint import ALL_ENDPOINTS
-from relay.operator.bulk import Bulk
-from relay.operator.dead_letters import DeadLetters, leaves_out_endpoints
-from relay.operator.registry import Destinations
-from relay.operator.selection import Selection, resolve_range
+from relay.operator.bulk.batches import Bulk
+from relay.operator.bulk.dead_letters import DeadLetters, leaves_out_endpoints
+from relay.operator.destinations.registry import Destinations
+from relay.operator.jobs.selection import Selection, resolve_range
 from relay.rules.operations.report import Report
 from relay.text.counts import counted
 from relay.text.times import TimeRange

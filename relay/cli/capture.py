@@ -18,7 +18,7 @@ from relay.model.capture import EVENTS, SHAPES, Capture
 from relay.operator.capture import tables
 from relay.operator.capture.listing import defined_captures, list_captures
 from relay.operator.capture.snapshot import BACKLOG, Snapshot
-from relay.rules.captures import reworded
+from relay.rules.diagnosis.captures import reworded
 from relay.text.counts import counted
 from relay.text.escaping import escaped, printable_json
 

@@ -22,7 +22,7 @@ from relay.operator.check.proxy import check_proxy
 from relay.operator.check.several import Survey, coverage
 from relay.operator.check.verdict import Verdict
 from relay.operator.check.wake import check_wake
-from relay.operator.fan_out import Missed
+from relay.operator.several.fan_out import Missed
 from relay.text.commands import on_database, on_databases
 from relay.text.counts import some_of
 

@@ -14,8 +14,8 @@ from relay.config.sections import DatabaseSection
 from relay.errors import NotFoundError, UnknownDestinationError
 from relay.model.finding import Finding
 from relay.operator.databases import Directory
-from relay.operator.fan_out import AT_ONCE, Done, Duplicate, FanOut, Missed, Outcome
 from relay.operator.findings.of_databases import of_list
+from relay.operator.several.fan_out import AT_ONCE, Done, Duplicate, FanOut, Missed, Outcome
 from relay.text.commands import on_databases
 from relay.text.counts import counted, some_of
 

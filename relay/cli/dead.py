@@ -25,9 +25,9 @@ from relay.cli.options import (
 from relay.cli.runner import actor, async_command, load_settings, open_database
 from relay.config import Settings
 from relay.model.discard import REVOCABLE_REASONS
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.jobs import with_request
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import with_request
 from relay.rules.operations.summary import JobSummary
 
 _FILTER_OPTIONS = (tenant_option, *filter_options("Died"), error_option)

@@ -13,7 +13,7 @@ from relay.config import Settings
 from relay.database.schema import migrate as migrations
 from relay.database.schema import upgrade
 from relay.errors import ConfigError
-from relay.operator.registry import Destinations, Synced
+from relay.operator.destinations.registry import Destinations, Synced
 from relay.text.escaping import escaped
 
 

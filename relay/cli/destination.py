@@ -19,7 +19,7 @@ from relay.cli.voice import remark, say
 from relay.config import Settings
 from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from relay.text.escaping import escaped
 
 
@@ -41,7 +41,7 @@ async def ping(
     \b
     Example: relay ping billing
     """
-    from relay.operator import ping as sending  # noqa: PLC0415 - see relay.cli.serve.run
+    from relay.operator.trials import ping as sending  # noqa: PLC0415 - see relay.cli.serve.run
 
     settings = await one_database(context)
     if dry_run:

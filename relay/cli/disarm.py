@@ -7,7 +7,7 @@ from relay.cli.databases import one_database
 from relay.cli.options import dry_run_option, json_option, why_option
 from relay.cli.runner import actor, async_command, open_database
 from relay.cli.voice import addressed, remark
-from relay.operator import disarming
+from relay.operator.restore import disarm_copy as disarming
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 

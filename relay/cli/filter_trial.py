@@ -12,9 +12,9 @@ from relay.cli.runner import async_command, load_settings, open_database
 from relay.cli.voice import say
 from relay.config import Settings
 from relay.config.filter_text import read_filter
-from relay.operator.filter_trial import Trial, try_filter
-from relay.operator.registry import Destinations
-from relay.operator.selection import Selection
+from relay.operator.destinations.registry import Destinations
+from relay.operator.jobs.selection import Selection
+from relay.operator.trials.filter_trial import Trial, try_filter
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 

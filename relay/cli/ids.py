@@ -6,7 +6,7 @@ from relay.cli import output
 from relay.cli.databases import one_database
 from relay.cli.options import json_option, why_option
 from relay.cli.runner import actor, async_command, open_database
-from relay.operator import ids
+from relay.operator.restore import advance_ids as ids
 
 _AHEAD = (
     "relay: job ids are ahead of the database's clock, so lost transactions may have used even higher ones: run the "

@@ -28,13 +28,13 @@ from relay.cli.voice import SUBJECT
 from relay.config import Settings
 from relay.model.discard import ALL_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
-from relay.operator.cancellation import WaitingJobs
-from relay.operator.erasure import Erasure
-from relay.operator.jobs import REACH, Jobs, with_request
-from relay.operator.listing import SORTS, STATUS_FILTERS, JobPage, ListedJob, list_jobs, parse_cursor
-from relay.operator.registry import Destinations
-from relay.operator.retries import Retries
-from relay.operator.selection import IndexPosition, Selection
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.bulk.erasure import Erasure
+from relay.operator.bulk.retries import Retries
+from relay.operator.destinations.registry import Destinations
+from relay.operator.jobs.listing import SORTS, STATUS_FILTERS, JobPage, ListedJob, list_jobs, parse_cursor
+from relay.operator.jobs.selection import IndexPosition, Selection
+from relay.operator.jobs.single import REACH, Jobs, with_request
 from relay.text.counts import counted
 
 

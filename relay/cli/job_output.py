@@ -9,13 +9,13 @@ from relay.cli.output import capped, table
 from relay.cli.voice import addressed
 from relay.model.endpoint import EndpointLabel, is_endpoint
 from relay.model.job_state import FailedAttempt
-from relay.operator.dead_letters import BEHIND_CAP, DeadLetterDetails
-from relay.operator.job_request import JobRequest
-from relay.operator.jobs import JobDetails
-from relay.operator.listing import ListedJob
-from relay.operator.tail import EndedAttempt
-from relay.operator.timeline import Moment
-from relay.rules.discard import described
+from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetterDetails
+from relay.operator.jobs.listing import ListedJob
+from relay.operator.jobs.request import JobRequest
+from relay.operator.jobs.single import JobDetails
+from relay.operator.jobs.tail import EndedAttempt
+from relay.operator.jobs.timeline import Moment
+from relay.rules.matching.discard import described
 from relay.rules.operations.summary import JobSummary
 from relay.text.counts import counted
 from relay.text.escaping import escaped

@@ -13,7 +13,7 @@ from relay.cli.runner import fail as end
 from relay.cli.runner import unblock_signals
 from relay.config.secrets import from_option
 from relay.errors import RelayError
-from relay.rules.signing import secret_bytes
+from relay.rules.requests.signing import secret_bytes
 
 
 def _secrets(context: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> tuple[bytes, ...]:

@@ -26,14 +26,14 @@ from relay.database.connection.pool import Database
 from relay.errors import UnknownDestinationError
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import STOP_ALL, Finding
-from relay.operator.audit import Operation, audit_log
-from relay.operator.configured import DestinationView, configured
+from relay.operator.destinations.configured import DestinationView, configured
+from relay.operator.destinations.registry import Destinations, no_such_destination
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.of_databases import copies
 from relay.operator.findings.reading import examine, sampled_jobs
-from relay.operator.registry import Destinations, no_such_destination
-from relay.operator.status import Status
-from relay.operator.tail import tail as follow
+from relay.operator.jobs.tail import tail as follow
+from relay.operator.status.audit_log import Operation, audit_log
+from relay.operator.status.snapshot import Status
 
 #: The exit code of `relay status --fail-on-findings`.
 _HAS_FINDINGS = 8

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.cli.voice import SUBJECT, addressed, say
-from relay.operator.audit import Operation
+from relay.operator.bulk.route import Routed
 from relay.operator.check.verdict import Verdict
-from relay.operator.registry import Paused, Synced
-from relay.operator.route import Routed
+from relay.operator.destinations.registry import Paused, Synced
+from relay.operator.status.audit_log import Operation
 from relay.rules.operations.report import Report
 from relay.text.counts import by_name
 from relay.text.escaping import escaped, printable_json
@@ -19,7 +19,7 @@ from relay.text.json_text import write_json
 from relay.text.times import TimeRange, instant
 
 if TYPE_CHECKING:
-    from relay.operator.ping import Pinged  # imports HTTP; see relay.cli.serve.run
+    from relay.operator.trials.ping import Pinged  # imports HTTP; see relay.cli.serve.run
 
 _COLOURS = {"ok": "green", "warning": "yellow", "fault": "red"}
 

@@ -7,10 +7,10 @@ from relay.cli.findings_output import merged_lines
 from relay.cli.output import json_line, table
 from relay.errors import SchemaError
 from relay.model.finding import Code, Finding, worst_first
-from relay.operator.fan_out import Done, Duplicate, Outcome
 from relay.operator.findings.of_databases import of_unread
-from relay.operator.status import DestinationStatus, Status
-from relay.rules import census
+from relay.operator.several.fan_out import Done, Duplicate, Outcome
+from relay.operator.status.snapshot import DestinationStatus, Status
+from relay.rules.diagnosis import endpoint_counts
 from relay.text.commands import on_database
 from relay.text.counts import counted, some_of
 from relay.text.escaping import escaped
@@ -149,4 +149,4 @@ def _paused(parts: Sequence[tuple[DestinationStatus, int]]) -> str:
 
 def _endpoints(statuses: Sequence[Status]) -> list[str]:
     counts = [each.endpoints.counts for each in statuses if each.endpoints]
-    return [census.line(census.summed(counts))] if counts else []
+    return [endpoint_counts.line(endpoint_counts.summed(counts))] if counts else []

@@ -22,8 +22,8 @@ from relay.cli.runner import async_command, load_settings, open_database, requir
 from relay.cli.voice import remark
 from relay.config import Settings
 from relay.model.delivery import LARGEST_ID
-from relay.operator.replays import RATE_PER_S, Replay, Replays
-from relay.operator.selection import Selection
+from relay.operator.history.replays import RATE_PER_S, Replay, Replays
+from relay.operator.jobs.selection import Selection
 from relay.text.counts import counted
 
 _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from relay.cli.output import table
 from relay.cli.voice import addressed
-from relay.operator.replays import Plan, Replay
+from relay.operator.history.replays import Plan, Replay
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 from relay.text.times import duration, instant

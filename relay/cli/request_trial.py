@@ -13,9 +13,9 @@ from relay.cli.runner import async_command, load_settings, open_database
 from relay.cli.voice import say
 from relay.config import Settings
 from relay.errors import ConfigError, UnknownDestinationError
-from relay.operator.registry import no_such_destination
-from relay.operator.request_trial import RequestTrial, try_requests
-from relay.operator.selection import Selection
+from relay.operator.destinations.registry import no_such_destination
+from relay.operator.jobs.selection import Selection
+from relay.operator.trials.request_trial import RequestTrial, try_requests
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 

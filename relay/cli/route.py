@@ -15,8 +15,8 @@ from relay.cli.options import (
 )
 from relay.cli.runner import async_command, open_database, report_on_error, stop_on_signal
 from relay.cli.voice import remark
-from relay.operator.route import Routed
-from relay.operator.route import route as route_unrouted
+from relay.operator.bulk.route import Routed
+from relay.operator.bulk.route import route as route_unrouted
 
 
 @click.command()

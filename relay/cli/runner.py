@@ -24,7 +24,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
-from relay.rules.stopping import SAME_SIGNAL_S
+from relay.rules.grace_period import SAME_SIGNAL_S
 
 P = ParamSpec("P")
 #: The key of `click.Context.meta` that has the value of --database.

@@ -8,13 +8,13 @@ from relay.cli.voice import addressed
 from relay.model.discard import DISCARD_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import Finding
-from relay.operator.configured import Configured, DestinationView, RequestForm
-from relay.operator.endpoint_summary import EndpointSummary
-from relay.operator.sleep import Asleep
-from relay.operator.status import DestinationStatus, Status, WaitingLane
-from relay.operator.traffic import Traffic
-from relay.rules import census
-from relay.rules.condition import FOR_VISIT
+from relay.operator.destinations.configured import Configured, DestinationView, RequestForm
+from relay.operator.status.endpoint_summary import EndpointSummary
+from relay.operator.status.sleep import Asleep
+from relay.operator.status.snapshot import DestinationStatus, Status, WaitingLane
+from relay.operator.status.traffic import Traffic
+from relay.rules.diagnosis import endpoint_counts
+from relay.rules.diagnosis.destination_condition import FOR_VISIT
 from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped
 from relay.text.times import duration, instant
@@ -78,7 +78,7 @@ def _remark(each: DestinationStatus, failing: Collection[str]) -> str | None:
 
 
 def _endpoint_lines(endpoints: EndpointSummary) -> list[str]:
-    lines = [census.line(endpoints.counts)]
+    lines = [endpoint_counts.line(endpoints.counts)]
     if endpoints.counts.failing:
         lines.append(addressed("`relay endpoint list --state failing` shows whose endpoints fail, since when, and why"))
     return lines

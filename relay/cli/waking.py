@@ -13,7 +13,7 @@ from relay.config import Settings
 from relay.errors import ConfigError
 
 if TYPE_CHECKING:
-    from relay.http.wake import Unwoken
+    from relay.http.senders.wake import Unwoken
 
 _FAILURES = "relay.wake_failures"
 # A long command makes jobs due step by step, and a snapshot even waits for their delivery.
@@ -69,7 +69,7 @@ async def _wake(settings: Settings, failures: _Failures) -> "Unwoken | None":
 
 
 async def _send(settings: Settings) -> "Unwoken | None":
-    from relay.http.wake import Unwoken, WakeClient  # noqa: PLC0415 - most commands send no request
+    from relay.http.senders.wake import Unwoken, WakeClient  # noqa: PLC0415 - most commands send no request
 
     try:
         address = settings.resolved_wake_address()

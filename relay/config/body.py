@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from relay.config.errors import KeyPath
 from relay.config.secrets import Secret
 from relay.model.body import Body, BodySecret
-from relay.rules.body_syntax import is_one_field, parse_body
+from relay.rules.requests.body_syntax import is_one_field, parse_body
 
 _PASTED_JSON = re.compile(r'\s*\{+\s*"')
 _NO_TEXT = (

@@ -11,9 +11,9 @@ from relay.config.url import normalized
 from relay.config.withheld import withheld
 from relay.identity.extras import missing_extra
 from relay.model import destination as model
-from relay.rules.endpoint_destination import origin_of
-from relay.rules.request import header_fault
-from relay.rules.signing import signing_key
+from relay.rules.requests.endpoint_destination import origin_of
+from relay.rules.requests.headers import header_fault
+from relay.rules.requests.signing import signing_key
 
 
 def resolve(name: str, settings: DestinationSettings, path: KeyPath, problems: list[KeyProblem]) -> dict[str, Any]:

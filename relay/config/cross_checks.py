@@ -12,12 +12,12 @@ from relay.config.secrets import REFERENCE, Secret, text_of
 from relay.config.sections import ReplicaSection, WebSection
 from relay.config.url import host, is_loopback
 from relay.model.destination import DATABASE_FIELD
-from relay.rules.aws_request import SIGNATURE_HEADERS
-from relay.rules.body_syntax import is_one_field, required_fields
-from relay.rules.egress import is_address, refusal
-from relay.rules.request_form import PING_TOPIC, fields_of
-from relay.rules.stopping import SETTLE_MARGIN_S, SHORTEST_GRACE_S, margin_s
-from relay.rules.token_login import allows_strangers
+from relay.rules.access.egress import is_address, refusal
+from relay.rules.access.token_login import allows_strangers
+from relay.rules.grace_period import SETTLE_MARGIN_S, SHORTEST_GRACE_S, margin_s
+from relay.rules.requests.aws_signing import SIGNATURE_HEADERS
+from relay.rules.requests.body_syntax import is_one_field, required_fields
+from relay.rules.requests.method_and_path import PING_TOPIC, fields_of
 
 if TYPE_CHECKING:
     from relay.config.settings import Settings

@@ -13,7 +13,7 @@ from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import Secret
 from relay.config.sections import DatabaseSection, Section
 from relay.config.value_types import Dsn, Name, Reference, Seconds, matching
-from relay.rules.database_list import HOST, Listed
+from relay.rules.databases.list_validation import HOST, Listed
 
 _HostPattern = Annotated[str, matching(rf"(\*\.)?{HOST.pattern}", "a host name, *.domain or an IP address")]
 

@@ -6,10 +6,10 @@ from relay.config.url import host, normalized, webhook
 from relay.errors import InvalidFieldError
 from relay.model.endpoint import EndpointPolicy
 from relay.model.filter import Filter
-from relay.rules.egress import is_address, refusal
-from relay.rules.filter_syntax import parse_filter
-from relay.rules.request import header_fault
-from relay.rules.signing import endpoint_key
+from relay.rules.access.egress import is_address, refusal
+from relay.rules.matching.filter_syntax import parse_filter
+from relay.rules.requests.headers import header_fault
+from relay.rules.requests.signing import endpoint_key
 from relay.text.escaping import printable_json
 from relay.text.json_text import read_json
 

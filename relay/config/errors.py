@@ -8,8 +8,8 @@ from typing import Any, get_args
 from pydantic import BaseModel, ValidationError
 
 from relay.errors import ConfigError
-from relay.rules.body_syntax import BodyError
-from relay.rules.filter_syntax import FilterError
+from relay.rules.matching.filter_syntax import FilterError
+from relay.rules.requests.body_syntax import BodyError
 from relay.text.escaping import escaped
 
 KeyPath = tuple[str | int, ...]

@@ -5,7 +5,7 @@ from relay.config.errors import KeyProblem
 from relay.config.secrets import is_utf8
 from relay.errors import ConfigError
 from relay.model.filter import Filter
-from relay.rules.filter_syntax import FilterError, parse_filter
+from relay.rules.matching.filter_syntax import FilterError, parse_filter
 
 
 def read_filter(source: str, text: str) -> Filter:

@@ -18,7 +18,7 @@ from relay.config.url import proxy_url
 from relay.model import destination as model
 from relay.model.body import NO_BODY
 from relay.model.endpoint import CatalogueTopic, EndpointPolicy, EndpointProxy, SignatureScheme
-from relay.rules.request_form import by_precedence
+from relay.rules.requests.method_and_path import by_precedence
 from relay.text.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20

@@ -33,7 +33,7 @@ from relay.model import destination as model
 from relay.model.endpoint import PREFIX, EndpointPolicy
 from relay.model.portal import PortalPolicy
 from relay.model.wake import WakeAddress
-from relay.rules.stopping import SETTLE_MARGIN_S, StopTimes, stop_times
+from relay.rules.grace_period import SETTLE_MARGIN_S, StopTimes, stop_times
 
 # The length of the list is not known when a replica starts, so it has file descriptors for this many databases.
 _LISTED_AT_LEAST = 256

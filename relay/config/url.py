@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from relay.rules.egress import canonical_host, host_fault, is_address
+from relay.rules.access.egress import canonical_host, host_fault, is_address
 
 _LONGEST = 65_536  # httpx's limit
 _LONGEST_NAME = 253  # RFC 1035, section 2.3.4, as text

@@ -12,10 +12,10 @@ from relay.config.secrets import REFERENCE, Secret
 from relay.config.url import proxy_url, webhook
 from relay.config.yaml_scalars import spelled_number
 from relay.model.filter import Filter
-from relay.rules.filter_syntax import parse_filter
-from relay.rules.request import header_fault, topic_header_fault
-from relay.rules.request_form import path_fault
-from relay.rules.signing import template_fault
+from relay.rules.matching.filter_syntax import parse_filter
+from relay.rules.requests.headers import header_fault, topic_header_fault
+from relay.rules.requests.method_and_path import path_fault
+from relay.rules.requests.signing import template_fault
 from relay.text.durations import duration_s
 
 YEAR_S = 31_536_000

@@ -16,8 +16,8 @@ from relay.config.url import origin
 from relay.config.value_types import POSSIBLE_TOPIC, TOPIC_RULE
 from relay.errors import ConfigError
 from relay.model.destination import DATABASE_FIELD
-from relay.rules.request_form import PING_TOPIC
-from relay.rules.topics import is_event_topic, matches
+from relay.rules.matching.topics import is_event_topic, matches
+from relay.rules.requests.method_and_path import PING_TOPIC
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 from relay.config.destinations import Auth, DestinationSettings
 from relay.config.secrets import Secret, text_of
-from relay.rules.redact import CREDENTIAL_LENGTH, SHORTEST_VALUE, url_parts
+from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, SHORTEST_VALUE, url_parts
 
 
 def withheld(settings: DestinationSettings) -> tuple[str, ...]:

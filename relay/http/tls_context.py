@@ -5,8 +5,8 @@ import ssl
 from pathlib import Path
 from typing import NoReturn
 
-from relay.http.connection import reason
-from relay.http.sessions import SUPPORTED
+from relay.http.connections.connection import reason
+from relay.http.tls.sessions import SUPPORTED
 from relay.model.destination import Tls
 from relay.text.pem import MAX_FILE_BYTES, pem_fault
 

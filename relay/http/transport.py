@@ -9,12 +9,12 @@ from collections import OrderedDict
 import httpx
 
 from relay.errors import ExpiredError, ShortageError
-from relay.http.connection import Connection
-from relay.http.dial import Dialler
-from relay.http.handshakes import Handshakes
-from relay.http.pool import Pool
-from relay.http.tunnel import credentials
-from relay.http.wait import Wait
+from relay.http.connections.connection import Connection
+from relay.http.connections.dial import Dialler
+from relay.http.connections.pool import Pool
+from relay.http.connections.tunnel import credentials
+from relay.http.resources.cpu_wait import Wait
+from relay.http.tls.handshakes import Handshakes
 from relay.model.codes import timed_out
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 

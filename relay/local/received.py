@@ -10,7 +10,7 @@ from datetime import datetime
 from email.message import Message
 from typing import Any
 
-from relay.rules.signing import signature
+from relay.rules.requests.signing import signature
 from relay.text.escaping import escaped, printable_json
 
 TOLERANCE_S = 300

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from relay.config.sections import RetentionSection
 from relay.database.store.discards import Discards
 from relay.model.destination import Destination
-from relay.rules.cooldown import Cooldown
+from relay.rules.scans.cooldown import Cooldown
 
 # How many jobs one step reads.
 _WIDTH = 1_000

@@ -18,8 +18,8 @@ from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.marks import Listing, Mark
-from relay.operator.endpoint_summary import census_statement
-from relay.operator.status import (
+from relay.operator.status.endpoint_summary import census_statement
+from relay.operator.status.snapshot import (
     DestinationStatus,
     WaitingLane,
     counted_destinations,
@@ -27,10 +27,10 @@ from relay.operator.status import (
     share,
     what_to_count,
 )
-from relay.operator.vacuum import vacuum_holder
-from relay.rules.census import Census
-from relay.rules.cooldown import Cooldown
-from relay.rules.marks import DEAD_ROWS
+from relay.operator.status.vacuum import vacuum_holder
+from relay.rules.diagnosis.endpoint_counts import Census
+from relay.rules.scans.cooldown import Cooldown
+from relay.rules.scans.marks import DEAD_ROWS
 from relay.slices import slices
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
@@ -56,8 +56,8 @@ class Sampler:
     If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old;
     four times if only jobs of endpoints wait.
 
-    Samples are also rarer while they are slow (`relay.rules.cooldown`). While vacuum is held back, each sample leaves a
-    mark, from which the next one continues.
+    Samples are also rarer while they are slow (`relay.rules.scans.cooldown`). While vacuum is held back, each sample
+    leaves a mark, from which the next one continues.
 
     A lock lets only one replica take it. So the database does this work once an interval, however many replicas there
     are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.

@@ -6,7 +6,7 @@ from dataclasses import replace
 from relay.database.connection.pool import Transaction
 from relay.database.store import marks
 from relay.model.marks import Listing, Mark
-from relay.rules.marks import FullPasses, moved, start
+from relay.rules.scans.marks import FullPasses, moved, start
 
 
 class Marker:

@@ -15,8 +15,8 @@ from relay.model.delivery import Token
 from relay.model.destination import Destination
 from relay.model.endpoint import PREFIX
 from relay.model.marks import Listing
-from relay.rules import unfinished
-from relay.rules.cooldown import Cooldown
+from relay.rules.scans import unfinished_jobs
+from relay.rules.scans.cooldown import Cooldown
 from relay.telemetry import event
 
 # For how long a lease must have been expired before its job is reclaimed. A settler that met a locked row tries again
@@ -144,7 +144,7 @@ class Sweeper:
             return await self._full_pass()
         # A full pass may have found leases that the listing does not have. They need their second look too.
         ids = {id_ for id_, _, _ in self._expired_s}
-        ids.update(unfinished.expired(listing.jobs, self._destinations, limit=_FOUND_AT_ONCE))
+        ids.update(unfinished_jobs.expired(listing.jobs, self._destinations, limit=_FOUND_AT_ONCE))
         return await self._store.still_expired(sorted(ids)), 0.0
 
     async def _full_pass(self) -> tuple[list[Token], float]:
@@ -157,7 +157,7 @@ class Sweeper:
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
         if (listing := await self._from_mark(0.0)) is None:
             return await repair.repair_stranded(self._database, self._repaired_up_to, limit=_LANES_AT_ONCE)
-        stranded = unfinished.stranded(listing.jobs)[:_LANES_AT_ONCE]
+        stranded = unfinished_jobs.stranded(listing.jobs)[:_LANES_AT_ONCE]
         return await repair.unblock_stranded(self._database, stranded), ("", "")
 
     def _served(self) -> list[Destination]:

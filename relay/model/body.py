@@ -1,4 +1,4 @@
-"""The `body` of an entry of `requests`, as `relay.rules.body_syntax` has read it."""
+"""The `body` of an entry of `requests`, as `relay.rules.requests.body_syntax` has read it."""
 
 from dataclasses import dataclass, field
 from typing import Any

@@ -176,7 +176,7 @@ class Failure:
 
 @_value
 class Health:
-    """What an attempt says about this `version` of an endpoint; see `relay.rules.endpoint_attempt`."""
+    """What an attempt says about this `version` of an endpoint; see `relay.rules.outcomes.endpoint_attempt`."""
 
     version: int
     answered: bool

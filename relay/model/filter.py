@@ -1,4 +1,4 @@
-"""A destination's filter, as `relay.rules.filter_syntax` has read it."""
+"""A destination's filter, as `relay.rules.matching.filter_syntax` has read it."""
 
 from dataclasses import dataclass, field
 from decimal import Decimal

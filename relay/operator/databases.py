@@ -9,7 +9,7 @@ from relay.database.connection.faults import ERRORS, raise_if_cancelled
 from relay.database.connection.listing import read_list
 from relay.database.connection.pool import Database
 from relay.errors import NotFoundError
-from relay.rules.database_list import MOST_ROWS, Checked, Listed, checked, list_fault
+from relay.rules.databases.list_validation import MOST_ROWS, Checked, Listed, checked, list_fault
 
 _EMPTY = (
     "the list has become empty or has no valid row, which is usually a mistake, so its databases stay in use; "

@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 
 from relay.pipeline.queue import DestinationQueue
-from relay.rules.rota import Rota
-from relay.rules.waitlist import Waitlist
+from relay.rules.databases.claim_order import Rota
+from relay.rules.databases.waitlist import Waitlist
 
 # A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
 QUICK_S = 0.1

@@ -10,8 +10,8 @@ from relay.database.store.fleet import Fleet
 from relay.model.endpoint import ALL_ENDPOINTS, ProxyFault
 from relay.model.fleet import Peer
 from relay.pipeline.queue import DestinationQueue
-from relay.rules.reported import OWN_KEY
-from relay.rules.shares import BEAT_S, Share, Shares
+from relay.rules.diagnosis.replica_findings import OWN_KEY
+from relay.rules.flow.fleet_rate_limit import BEAT_S, Share, Shares
 from relay.slices import slices
 from relay.telemetry import event
 

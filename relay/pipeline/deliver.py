@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.errors import UnsentError
-from relay.http.shortage import shortage
-from relay.http.wait import Wait
+from relay.http.resources.cpu_wait import Wait
+from relay.http.resources.shortage import shortage
 from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
 from relay.model.destination import Destination, RequestForm
-from relay.rules.body import UnusableBodyError, shaped
-from relay.rules.classify import requested_wait_s
-from relay.rules.decide import decide
-from relay.rules.discard import expires_s
-from relay.rules.endpoint_attempt import concealed, judged
-from relay.rules.flow_control import Signal, signal
-from relay.rules.request import headers
-from relay.rules.request_form import PLAIN, filled, form_of
+from relay.rules.flow.flow_control import Signal, signal
+from relay.rules.matching.discard import expires_s
+from relay.rules.outcomes.classify import requested_wait_s
+from relay.rules.outcomes.endpoint_attempt import concealed, judged
+from relay.rules.outcomes.settlement import decide
+from relay.rules.requests.body import UnusableBodyError, shaped
+from relay.rules.requests.headers import headers
+from relay.rules.requests.method_and_path import PLAIN, filled, form_of
 from relay.slices import in_turns
 from relay.telemetry import event, shortages
 

@@ -17,8 +17,8 @@ from relay.model.served import ServedDestinations
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
-from relay.rules.discard import expiry, may_be_superseded, rejection
-from relay.rules.fair_slots import FairSlots
+from relay.rules.flow.fair_slots import FairSlots
+from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
 CHAIN_LIMIT = 8

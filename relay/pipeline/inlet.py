@@ -1,13 +1,13 @@
 """Decides how many jobs one database may claim for a destination, and which of them are kept.
 
 A database is *quiet* for a destination until a claim leaves due jobs behind. It then has a *backlog*, and claims in its
-turn (`relay.rules.rota`). A quiet database claims at once, even while a backlog fills the slots, and its jobs get every
-second slot that becomes free.
+turn (`relay.rules.databases.claim_order`). A quiet database claims at once, even while a backlog fills the slots, and
+its jobs get every second slot that becomes free.
 
 No claim keeps capacity from another. So claims that run at the same time may bring more jobs than the slots can start
 soon. The queue takes one claim's worth too many, and the rest is released.
 
-A database whose own jobs fail waits on the destination's waitlist instead (`relay.rules.waitlist`).
+A database whose own jobs fail waits on the destination's waitlist instead (`relay.rules.databases.waitlist`).
 """
 
 import math
@@ -19,7 +19,7 @@ from relay.model.delivery import Job, Settlement
 from relay.pipeline.backlogs import QUICK_S, Backlogs
 from relay.pipeline.dispatch import Stages
 from relay.pipeline.junction import Junction
-from relay.rules.rota import Rota
+from relay.rules.databases.claim_order import Rota
 
 _NOTHING = Capacity(0, 0)
 

@@ -10,10 +10,10 @@ from collections.abc import Callable
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job, Key, Token
 from relay.model.destination import Destination
-from relay.rules.blame import Blame
-from relay.rules.fair_slots import Account
-from relay.rules.flow_control import SHORTAGE_S, FlowControl, Signal
-from relay.rules.shares import NO_SHARE
+from relay.rules.databases.failure_attribution import Blame
+from relay.rules.flow.fair_slots import Account
+from relay.rules.flow.fleet_rate_limit import NO_SHARE
+from relay.rules.flow.flow_control import SHORTAGE_S, FlowControl, Signal
 from relay.telemetry import event
 from relay.telemetry.sources import Slots
 

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 
 from relay.model.claim import Capacity
 from relay.pipeline.queue import DestinationQueue
-from relay.rules.fair_slots import RECENT_S, FairSlots
-from relay.rules.flow_control import Signal
+from relay.rules.flow.fair_slots import RECENT_S, FairSlots
+from relay.rules.flow.flow_control import Signal
 
 _LAPSE_S = 1.0
 

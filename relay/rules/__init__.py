@@ -1,0 +1,1 @@
+"""The decisions that need no database, as pure functions and state machines."""

@@ -6,7 +6,7 @@ import math
 import time
 
 from relay.config import Settings
-from relay.http.wake import AT_ONCE, WakeClient
+from relay.http.senders.wake import AT_ONCE, WakeClient
 from relay.telemetry import event
 
 _CLOSE_S = 1.0

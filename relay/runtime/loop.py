@@ -18,7 +18,7 @@ from relay.database.connection.faults import (
     lacks_memory,
 )
 from relay.errors import ShortageError
-from relay.http.shortage import shortage
+from relay.http.resources.shortage import shortage
 from relay.telemetry import event, shortages
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0

@@ -16,8 +16,8 @@ from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import Database
 from relay.errors import ConfigError, RelayError
 from relay.operator.databases import Directory
-from relay.operator.pools import Pools
-from relay.operator.portal import forget_sessions
+from relay.operator.endpoints.portal_links import forget_sessions
+from relay.operator.several.pools import Pools
 from relay.runtime.handover import Handover
 from relay.runtime.list_faults import ListFaults
 from relay.runtime.startup import log_token_faults, open_pool, usable_schema

@@ -15,9 +15,9 @@ from relay.operator.databases import Directory
 from relay.pipeline.junction import Junction
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.slots import SharedSlots
-from relay.rules.fair_slots import FairSlots
-from relay.rules.reported import OwnFindings
-from relay.rules.tenant_slots import TenantSlots
+from relay.rules.diagnosis.replica_findings import OwnFindings
+from relay.rules.flow.fair_slots import FairSlots
+from relay.rules.flow.tenant_slots import TenantSlots
 from relay.runtime.failure_log import FailureLog
 from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders

@@ -13,7 +13,7 @@ from relay.config import Settings
 from relay.config.changes import Configuration
 from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
-from relay.http.limits import obtain_budget
+from relay.http.resources.limits import obtain_budget
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica

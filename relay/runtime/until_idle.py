@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from relay.config import Settings
-from relay.rules.serving import Refusal
-from relay.rules.shares import first_request_s
+from relay.rules.databases.lifecycle import Refusal
+from relay.rules.flow.fleet_rate_limit import first_request_s
 from relay.runtime.replica import Replica
 from relay.runtime.serving.database import ServedDatabase
 from relay.telemetry import event

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from typing import Self, cast
 
-from relay.rules.stopping import SAME_SIGNAL_S
+from relay.rules.grace_period import SAME_SIGNAL_S
 from relay.telemetry import event
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)

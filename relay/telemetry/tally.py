@@ -15,7 +15,7 @@ from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import ErrorClass, Job, Settlement
 from relay.model.discard import DISCARD_REASONS, Discarded
 from relay.model.endpoint import is_endpoint
-from relay.rules.request import valid_traceparent
+from relay.rules.requests.headers import valid_traceparent
 
 # outbox.traffic has the same buckets, and its statements their number.
 ATTEMPT_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 30.0)

@@ -35,8 +35,8 @@ from relay.model.delivery import Answer, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
 from relay.model.endpoint import is_endpoint
-from relay.rules.request import valid_traceparent, valid_tracestate
-from relay.rules.request_form import form_of
+from relay.rules.requests.headers import valid_traceparent, valid_tracestate
+from relay.rules.requests.method_and_path import form_of
 from relay.telemetry.log import DATABASE
 from relay.telemetry.providers import close, resource
 from relay.telemetry.variables import batch_size

@@ -12,7 +12,7 @@ from psycopg.types.json import Jsonb
 
 from relay.config.dsn import dsn_fault
 from relay.errors import RelayError
-from relay.rules.topics import patterns_of
+from relay.rules.matching.topics import patterns_of
 
 _SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
 _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")

@@ -21,9 +21,9 @@ from relay.local.received import VALID, Received, number
 from relay.local.sandbox import Sandbox
 from relay.model.capture import FAULT_DESTINATION
 from relay.model.delivery import Answer
-from relay.rules.discard import described
-from relay.rules.request_form import with_path
-from relay.rules.signing import secret_bytes
+from relay.rules.matching.discard import described
+from relay.rules.requests.method_and_path import with_path
+from relay.rules.requests.signing import secret_bytes
 from relay.testing.database import Destinations, Job, Jobs
 from relay.testing.deliveries import Deliveries
 from relay.testing.endpoints import PATH, Endpoints, path_of, section_of

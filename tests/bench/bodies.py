@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 
 from relay.model.delivery import Job
 from relay.model.destination import RequestForm
-from relay.operator.direct import unstored_job
-from relay.rules.body import shaped
-from relay.rules.body_syntax import parse_body
-from relay.rules.filter_syntax import parse_filter
-from relay.rules.filters import evaluate
+from relay.operator.direct_delivery import unstored_job
+from relay.rules.matching.filter_syntax import parse_filter
+from relay.rules.matching.filters import evaluate
+from relay.rules.requests.body import shaped
+from relay.rules.requests.body_syntax import parse_body
 
 TURNS = 9
 MIB = 1 << 20

@@ -20,11 +20,11 @@ from tests.bench.stage import Stage, watched
 # The first part whose word is in a file's path has it.
 PARTS = {
     "psycopg, and its pool": ("psycopg",),
-    "the HTTP client": ("relay/http/", "httptools", "relay/http/sender"),
+    "the HTTP client": ("relay/http/", "httptools", "relay/http/senders/sender"),
     "asyncio": ("asyncio/", "selectors.py"),
     "claim": ("relay/pipeline/claim", "relay/database/store"),
     "settle": ("relay/pipeline/settle",),
-    "slots and gates": ("relay/pipeline/dispatch", "relay/pipeline/queue", "relay/rules/flow_control"),
+    "slots and gates": ("relay/pipeline/dispatch", "relay/pipeline/queue", "relay/rules/flow/flow_control"),
     "headers, signature, outcome": ("relay/pipeline/deliver", "relay/rules/", "relay/model", "hmac", "base64"),
     "metrics and log": ("relay/telemetry", "opentelemetry", "logging"),
     "transactions": ("relay/database/connection",),

@@ -24,9 +24,9 @@ from relay.database.store.retention import retain_jobs
 from relay.local.sandbox import Sandbox
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
-from relay.operator.dead_letters import BEHIND_CAP
-from relay.operator.selection import IndexPosition, Selection, walk_of
-from relay.operator.status import COUNTED, COUNTED_OF_EACH, LANES_SHOWN, LANES_WALKED, share
+from relay.operator.bulk.dead_letters import BEHIND_CAP
+from relay.operator.jobs.selection import IndexPosition, Selection, walk_of
+from relay.operator.status.snapshot import COUNTED, COUNTED_OF_EACH, LANES_SHOWN, LANES_WALKED, share
 from tests.bench.rig import Rig
 from tests.integration.database.backlog import freeze
 from tests.integration.database.plan import Planner, buffers

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from relay.maintenance import gauges
-from relay.operator.status import share
+from relay.operator.status.snapshot import share
 from tests.integration.database.backlog import fill, freeze
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers, scanned
 from tests.support.postgres import Postgres

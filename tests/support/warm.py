@@ -28,7 +28,7 @@ MODULES = (
     *(f"relay.cli.{each.place.partition(':')[0]}" for each in ENTRIES.values()),
     "relay.cli.main",
     "relay.cli.run_output",
-    "relay.operator.ping",
+    "relay.operator.trials.ping",
     "relay.runtime.run",
     "relay.runtime.web",
     "relay.web.admin.app",

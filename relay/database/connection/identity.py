@@ -23,8 +23,8 @@ from relay.identity.errors import IdentityError
 from relay.identity.google import Google
 from relay.identity.token import Token
 from relay.model.login import DatabaseIdentity, IdentityDsn
-from relay.rules import token_login
-from relay.rules.token_login import Server
+from relay.rules.access import token_login
+from relay.rules.access.token_login import Server
 
 C = TypeVar("C")
 

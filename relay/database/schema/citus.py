@@ -5,7 +5,7 @@ from psycopg import AsyncConnection, errors, sql
 from relay.database.schema.preflight import Preflight
 from relay.database.statements import SQL
 from relay.errors import SchemaError
-from relay.rules.citus import COORDINATOR
+from relay.rules.diagnosis.citus import COORDINATOR
 
 DISTRIBUTED = (
     "Citus manages outbox.{table}, but the order and the locks of jobs need ordinary tables on one node: "

@@ -15,7 +15,7 @@ from relay.database.store.verdicts import verdicts
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded, LaneJob
-from relay.rules.discard import lane_discards
+from relay.rules.matching.discard import lane_discards
 
 # A settle waits for the lanes that a transaction has locked.
 _LANES_AT_ONCE = 100

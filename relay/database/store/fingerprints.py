@@ -9,7 +9,14 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.model.destination import Destination
 from relay.model.fleet import Disagreement, Fingerprint
-from relay.rules.fingerprints import ROLLOUT_S, Target, disagreement, fingerprint_of_all, fingerprints_of, target
+from relay.rules.diagnosis.fingerprints import (
+    ROLLOUT_S,
+    Target,
+    disagreement,
+    fingerprint_of_all,
+    fingerprints_of,
+    target,
+)
 
 #: The statement whose rows `disagreements` reads.
 FINGERPRINTS: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})

@@ -17,7 +17,7 @@ from relay.model.claim import Claimed, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy
-from relay.rules import endpoint_attempt
+from relay.rules.outcomes import endpoint_attempt
 
 _CLAIM_TRIES = 4
 # One series for the process, since a database that leaves and joins again gets a new store.

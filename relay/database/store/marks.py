@@ -1,4 +1,4 @@
-"""The statements that continue from a mark while vacuum is held back; `relay.rules.marks` says from where."""
+"""The statements that continue from a mark while vacuum is held back; `relay.rules.scans.marks` says from where."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
@@ -9,7 +9,7 @@ from relay.database.store.rows import as_jsonb
 from relay.model.claim import Cursor, FirstDue
 from relay.model.delivery import LARGEST_ID
 from relay.model.marks import FirstPending, Listing, Look, Mark, Unfinished
-from relay.rules.marks import start
+from relay.rules.scans.marks import start
 from relay.text.times import EARLIEST
 
 #: A mark has the ids of at most so many unfinished jobs.

@@ -13,8 +13,8 @@ from relay.model.delivery import Failure, Job, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded
 from relay.model.endpoint import EndpointPolicy
-from relay.rules.endpoint_attempt import EndpointOutcome
-from relay.rules.flow_control import FAILURES_TO_OPEN
+from relay.rules.flow.flow_control import FAILURES_TO_OPEN
+from relay.rules.outcomes.endpoint_attempt import EndpointOutcome
 
 
 class DeadJob(NamedTuple):

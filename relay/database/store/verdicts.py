@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from relay.database.connection.pool import Database
 from relay.model.filter import Filter
-from relay.rules.filters import evaluate
+from relay.rules.matching.filters import evaluate
 
 _BYTES_AT_ONCE = 4 << 20
 

@@ -9,7 +9,7 @@ from http.client import parse_headers
 
 from relay.demo.tenants.report import Tally
 from relay.local.received import VALID, check_signature
-from relay.rules.signing import secret_bytes
+from relay.rules.requests.signing import secret_bytes
 
 ACCEPTED = b"HTTP/1.1 204 No Content\r\n\r\n"
 DOWN = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"

@@ -10,7 +10,7 @@ from relay.config import load
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
-from relay.operator.portal import PortalSessions
+from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import Portal
 from relay.web.server import serve_portal
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.capture import EVENTS, FAULT_DESTINATION, Capture, CaptureCautions, CaptureDefinition, CaptureSnapshot
-from relay.rules import captures as rules
+from relay.rules.diagnosis import captures as rules
 from relay.text.counts import counted
 
 #: Where the count of faulty jobs ends.

@@ -7,15 +7,15 @@ from relay.database.connection.pool import Database
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.model.finding import Code, Finding
-from relay.operator.backfill_state import Backfill, all_backfills
 from relay.operator.check.captures import check_captures
 from relay.operator.check.findings import verdict_of, with_the_rest
 from relay.operator.check.verdict import Verdict
+from relay.operator.destinations.registry import Destinations, RegisteredDestination
 from relay.operator.endpoints import checkup
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine
-from relay.operator.registry import Destinations, RegisteredDestination
-from relay.rules import census
+from relay.operator.status.backfills import Backfill, all_backfills
+from relay.rules.diagnosis import endpoint_counts
 
 
 async def check_deployment(
@@ -33,7 +33,7 @@ async def check_deployment(
         *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
         *([Verdict("replicas", "warning", ignored)] if ignored else []),
         *await _endpoints(database, settings),
-        *([Verdict("tenants", "ok", census.line(tenants.counts))] if tenants else []),
+        *([Verdict("tenants", "ok", endpoint_counts.line(tenants.counts))] if tenants else []),
         *(verdict_of(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations),
         *await _two_phase(database, settings),

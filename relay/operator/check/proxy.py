@@ -4,9 +4,9 @@ from typing import Literal
 
 from relay.config import Settings
 from relay.errors import ConfigError
-from relay.http.proxied_sender import ProxiedSender
+from relay.http.senders.proxied_sender import ProxiedSender
 from relay.operator.check.verdict import Verdict
-from relay.rules.connection_budget import MOST
+from relay.rules.flow.connection_budget import MOST
 
 
 async def check_proxy(settings: Settings) -> list[Verdict]:

@@ -13,9 +13,9 @@ from relay.database.connection.pool import Database, address, server_name
 from relay.model.destination import DATABASE_FIELD
 from relay.model.finding import Finding
 from relay.operator.check.verdict import Verdict
-from relay.operator.fan_out import Done, Duplicate, Outcome
 from relay.operator.findings.of_databases import copies, of_unread
 from relay.operator.findings.reading import sampled_jobs
+from relay.operator.several.fan_out import Done, Duplicate, Outcome
 from relay.text.counts import counted
 from relay.text.times import duration
 

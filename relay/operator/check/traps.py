@@ -5,10 +5,10 @@ from collections.abc import Iterator, Sequence
 from relay.model.capture import EVENTS, CaptureDefinition
 from relay.model.destination import Destination
 from relay.operator.check.verdict import Verdict
-from relay.rules.body_syntax import doubled_fields, payload_fields
-from relay.rules.filters import may_pass
-from relay.rules.request_form import form_of
-from relay.rules.topics import EVENT_TOPICS, matches
+from relay.rules.matching.filters import may_pass
+from relay.rules.matching.topics import EVENT_TOPICS, matches
+from relay.rules.requests.body_syntax import doubled_fields, payload_fields
+from relay.rules.requests.method_and_path import form_of
 from relay.text.counts import some_of
 from relay.text.escaping import escaped
 

@@ -4,7 +4,7 @@ import contextlib
 
 from relay.config import Settings
 from relay.errors import ConfigError
-from relay.http.wake import WakeClient
+from relay.http.senders.wake import WakeClient
 from relay.operator.check.verdict import Verdict
 
 # No database can have this name, so the request wakes none.

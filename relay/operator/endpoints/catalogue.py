@@ -4,7 +4,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.rows import as_jsonb
 from relay.errors import RelayError
 from relay.model.endpoint import CatalogueTopic, EndpointPolicy
-from relay.rules.topics import patterns_of
+from relay.rules.matching.topics import patterns_of
 from relay.text.escaping import escaped
 
 

@@ -15,7 +15,7 @@ from relay.model.endpoint import Credentials, EndpointState, EndpointWarning, Si
 from relay.operator.endpoints import allowance, retrying, sealing, viewing
 from relay.operator.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.endpoint_destination import origin_of
+from relay.rules.requests.endpoint_destination import origin_of
 
 #: As `Fields.filter`, this removes the filter.
 NO_FILTER = "null"

@@ -12,7 +12,7 @@ from relay.model.endpoint import EndpointState
 from relay.operator.endpoints import viewing
 from relay.operator.endpoints.scope import Scope, check_text, is_name
 from relay.operator.endpoints.viewing import Endpoint
-from relay.operator.status import share
+from relay.operator.status.snapshot import share
 
 #: What a search can ask for: a state, or `failing` for an endpoint whose last attempt has failed.
 CONDITIONS = ("active", "paused", "disabled", "failing")

@@ -5,13 +5,13 @@ from dataclasses import dataclass, fields, replace
 
 from relay.config.url import host
 from relay.errors import ShortageError
-from relay.http.resolver import Resolver
+from relay.http.connections.resolver import Resolver
 from relay.model.endpoint import EndpointPolicy, EndpointWarning
 from relay.operator.endpoints import changes, viewing
 from relay.operator.endpoints.changes import Added, Fields
 from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.egress import is_address, is_documentation_name, refusal
+from relay.rules.access.egress import is_address, is_documentation_name, refusal
 
 _LOOK_UP_S = 2.0
 _LOOK_UPS_AT_ONCE = 32

@@ -11,7 +11,7 @@ from relay.config.keyring import Keyring
 from relay.database.connection.pool import Transaction
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.endpoint import Credentials, EndpointPolicy, SigningSecret
-from relay.rules.endpoint_destination import origin_of
+from relay.rules.requests.endpoint_destination import origin_of
 
 _FIELDS = ("url", "headers", "secret", "filter")
 

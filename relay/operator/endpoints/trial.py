@@ -5,15 +5,15 @@ from dataclasses import dataclass
 
 from relay.database.connection.pool import Transaction
 from relay.errors import InvalidFieldError, RelayError
-from relay.http.proxied_sender import sender_for
+from relay.http.senders.proxied_sender import sender_for
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.endpoint import StoredEndpoint
-from relay.operator import direct
+from relay.operator import direct_delivery
 from relay.operator.endpoints import allowance
 from relay.operator.endpoints.scope import Scope
-from relay.rules.endpoint_destination import as_destination, origin_of
-from relay.rules.topics import patterns_of
+from relay.rules.matching.topics import patterns_of
+from relay.rules.requests.endpoint_destination import as_destination, origin_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ async def send_test(scope: Scope, name: str, topic: str | None = None) -> Trial:
         destination = as_destination(endpoint, scope.credentials(row), None, scope.policy, row.now_epoch_s)
         await allowance.take(scope, transaction, "test")
         await scope.record(transaction, "endpoint test", name, topic=job.topic)
-    sent = await direct.send(destination, job, [("Relay-Test", "true")], through=sender_for(scope.policy))
+    sent = await direct_delivery.send(destination, job, [("Relay-Test", "true")], through=sender_for(scope.policy))
     return Trial(
         destination.name,
         job.topic,
@@ -73,7 +73,7 @@ async def _job(transaction: Transaction, name: str, topic: str | None, subscribe
         topic = next((each for each in examples if set(patterns_of(each)) & set(subscribed)), "")
     if topic not in examples:
         raise InvalidFieldError("topic", "expected a topic of the catalogue")
-    return direct.unstored_job(name, topic, examples[topic] or json.dumps({"type": topic}))
+    return direct_delivery.unstored_job(name, topic, examples[topic] or json.dumps({"type": topic}))
 
 
 def _shown(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:

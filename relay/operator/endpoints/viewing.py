@@ -9,10 +9,10 @@ from typing import Any, Literal, TypeVar
 from relay.config.endpoint_input import checked_filter, shown_filter
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.endpoint import Credentials, EndpointState
-from relay.operator.endpoint_rows import EndpointRow, endpoint_rows
 from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
-from relay.rules import endpoint_why
+from relay.operator.jobs.endpoint_rows import EndpointRow, endpoint_rows
+from relay.rules.diagnosis import endpoint_explanation
 from relay.text.json_text import read_json
 
 #: The counts of an endpoint's jobs stop here.
@@ -103,7 +103,7 @@ def _filter(text: str | None) -> object:
 
 def _endpoint(scope: Scope, found: EndpointRow, *, with_url: bool) -> Endpoint:
     row, private, condition = found.public, found.private, found.condition
-    why = endpoint_why.why(condition)
+    why = endpoint_explanation.why(condition)
     credentials: Credentials | None = None
     # Support staff have no keys, and so cannot tell which ones the replicas have.
     if scope.policy.keys and row.key_id is not None and row.key_id not in scope.keyring.ids:
@@ -117,6 +117,6 @@ def _endpoint(scope: Scope, found: EndpointRow, *, with_url: bool) -> Endpoint:
         header_names=credentials and [header for header, _ in credentials.headers],
         filter=_filter(row.filter),
         filter_text=shown_filter(row.filter) or None,
-        next_try_at=endpoint_why.next_try_at(condition),
+        next_try_at=endpoint_explanation.next_try_at(condition),
         why=why,
     )

@@ -8,7 +8,7 @@ from typing import Self
 from relay.config import Settings
 from relay.model.capture import Capture
 from relay.model.finding import Finding
-from relay.rules.condition import LastError
+from relay.rules.diagnosis.destination_condition import LastError
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,8 +5,8 @@ from collections.abc import Collection, Mapping
 
 from relay.model.finding import Finding, finding
 from relay.operator.databases import Directory
-from relay.operator.fan_out import Duplicate, Missed
-from relay.rules.reported import LIST
+from relay.operator.several.fan_out import Duplicate, Missed
+from relay.rules.diagnosis.replica_findings import LIST
 from relay.text.counts import some_of
 
 _EMPTY = "the query of databases.listed returns no database"

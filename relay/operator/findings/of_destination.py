@@ -6,11 +6,11 @@ from datetime import datetime
 from relay.model.capture import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
 from relay.operator.findings.facts import Facts, NamedJobs
-from relay.operator.status import DestinationStatus, Status
-from relay.rules.advice import remedy_for
-from relay.rules.condition import LastError, obstacle
-from relay.rules.fingerprints import ROLLOUT_S, described
-from relay.rules.shares import ALIVE_S
+from relay.operator.status.snapshot import DestinationStatus, Status
+from relay.rules.diagnosis.destination_condition import LastError, obstacle
+from relay.rules.diagnosis.fingerprints import ROLLOUT_S, described
+from relay.rules.diagnosis.ping_advice import remedy_for
+from relay.rules.flow.fleet_rate_limit import ALIVE_S
 from relay.text.commands import shell_word
 from relay.text.counts import counted, some_of
 from relay.text.times import instant

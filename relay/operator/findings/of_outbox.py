@@ -10,7 +10,7 @@ from relay.model.finding import Code, Finding, finding
 from relay.operator.capture.listing import about_faulty_jobs
 from relay.operator.findings.facts import Facts
 from relay.operator.findings.of_destination import STUCK_S
-from relay.operator.status import Status
+from relay.operator.status.snapshot import Status
 from relay.text.counts import counted, some_of
 from relay.text.times import duration
 

@@ -11,12 +11,12 @@ from relay.database.statements import Parameters
 from relay.database.store.rows import as_jsonb
 from relay.model.finding import worst_first
 from relay.operator.capture.listing import captures_with_faults
+from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox
 from relay.operator.findings.facts import Expected, Facts, NamedJobs, Registration
-from relay.operator.registry import Destinations
-from relay.operator.status import Status
-from relay.rules.condition import LastError
-from relay.rules.reported import received
+from relay.operator.status.snapshot import Status
+from relay.rules.diagnosis.destination_condition import LastError
+from relay.rules.diagnosis.replica_findings import received
 
 
 async def examine(database: Database, expected: Expected) -> Status:

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable
 
-from relay.rules.shares import BEAT_S
+from relay.rules.flow.fleet_rate_limit import BEAT_S
 
 # A NOTIFY takes a lock that serialises commits. At a higher rate the flag is lowered until a claim finds nothing.
 _MOST_NOTIFIES_PER_S = 200

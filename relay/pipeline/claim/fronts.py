@@ -8,7 +8,7 @@ from relay.database.connection.pool import Database
 from relay.database.store import marks
 from relay.model.claim import FirstDue
 from relay.model.marks import FirstPending, Mark
-from relay.rules.marks import DEAD_ROWS, FullPasses, moved, start
+from relay.rules.scans.marks import DEAD_ROWS, FullPasses, moved, start
 
 # A poll from marks makes eight index steps for each destination. They cost about as much as so many dead rows.
 _DEAD_ROWS_OF_EACH = 200

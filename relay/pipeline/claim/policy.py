@@ -16,7 +16,7 @@ from relay.pipeline.claim.plan import LongClaim, ShortClaim, Turn
 from relay.pipeline.claim.polls import Polls
 from relay.pipeline.claim.schedule import Schedule
 from relay.pipeline.claim.search import PRIORITIES, RANGES
-from relay.rules.slowness import Slowness
+from relay.rules.scans.slow_claims import Slowness
 
 # While producers send no NOTIFY, claims for a destination stop after this pause and the scout takes over.
 _UNANNOUNCED_PAUSE_S = 0.05

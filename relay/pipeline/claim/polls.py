@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from relay.model.claim import FirstDue
 from relay.pipeline.claim.flag import IdleFlag
-from relay.rules.cooldown import Cooldown
+from relay.rules.scans.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.05
 # A poll from marks reads pg_locks, which briefly stops the server's lock manager.

@@ -111,7 +111,7 @@ class Schedule:
         """Ends a turn without a claim, and plans none: the dispatcher wakes the destination when it has capacity.
 
         The scout's first report still causes a turn. It tells a new job from the backlogs that have waited since the
-        replica started, and the latest to ask for a slot may be served first (`relay.rules.fair_slots`).
+        replica started, and the latest to ask for a slot may be served first (`relay.rules.flow.fair_slots`).
         """
         self._parked_until_s = now_s + _PARKED_S if self._scouted else now_s
         self._end_turn(math.inf)

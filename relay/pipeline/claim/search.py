@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from relay.model.claim import START, Capacity, Cursor, FirstDue, Range, Scanned
-from relay.rules.overlap import Overlap
+from relay.rules.scans.lookback import Overlap
 from relay.text.times import EARLIEST
 
 PRIORITIES = (0, 1, 2, 3)

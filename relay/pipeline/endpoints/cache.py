@@ -17,7 +17,7 @@ from relay.model.destination import Destination, Tenancy
 from relay.model.discard import Discard
 from relay.model.endpoint import FORBIDDEN, EndpointPolicy, StoredEndpoint
 from relay.model.served import ServedDestinations
-from relay.rules.endpoint_destination import as_destination
+from relay.rules.requests.endpoint_destination import as_destination
 from relay.telemetry import event
 
 # Endpoints without work are dropped beyond this number, or after this time.

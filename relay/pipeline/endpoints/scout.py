@@ -16,8 +16,8 @@ from relay.config.sections import ReplicaSection
 from relay.database.store.endpoints import FIRST, EndpointStore
 from relay.model.endpoint import NAME_LENGTH
 from relay.pipeline.endpoints.cache import EndpointCache
-from relay.rules.cooldown import Cooldown
-from relay.rules.overlap import Overlap
+from relay.rules.scans.cooldown import Cooldown
+from relay.rules.scans.lookback import Overlap
 
 _SHORTEST_PAUSE_S = 0.025
 # The poll, and a walk in a hurry, pause so many times as long as their statement took.

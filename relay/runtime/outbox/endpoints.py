@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from relay.config.keyring import Keyring
 from relay.database.store.endpoints import EndpointStore
-from relay.http.endpoint_sender import EndpointSender
+from relay.http.senders.endpoint_sender import EndpointSender
 from relay.model.delivery import Job, Settlement
 from relay.model.endpoint import EndpointPolicy
 from relay.model.loop import LoopName

@@ -20,7 +20,7 @@ from relay.model.loop import LoopName
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.listen import Listener
-from relay.rules.serving import Load
+from relay.rules.databases.lifecycle import Load
 from relay.runtime.loops import Loops
 from relay.runtime.outbox import waking
 from relay.runtime.outbox.maintenance import Maintenance

@@ -22,7 +22,7 @@ from relay.pipeline.claim.flag import IdleFlag
 from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.settle import Settler
-from relay.rules.reported import OwnFindings
+from relay.rules.diagnosis.replica_findings import OwnFindings
 from relay.runtime.loops import Loops
 from relay.runtime.outbox.configured import Configured
 from relay.runtime.outbox.endpoints import Endpoints

@@ -12,9 +12,9 @@ from relay.config import Settings
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.destination import Destination
-from relay.operator.catching_up import catch_up
+from relay.operator.destinations.missed_sync import catch_up
+from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints.catalogue import unserved
-from relay.operator.registry import Destinations
 from relay.runtime.process import Process
 from relay.telemetry import event
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
 from relay.database.store.jobs import Store
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Job, Settlement
 from relay.model.fleet import Reported
 from relay.model.served import ServedDestinations

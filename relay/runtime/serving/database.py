@@ -1,6 +1,7 @@
 """One database, from when it joins the list until it has left. Nothing that goes wrong with it ends the replica.
 
-`relay.rules.serving` decides what comes next. This class does the I/O of each state, and reports the result.
+`relay.rules.databases.lifecycle` decides what comes next. This class does the I/O of each state, and reports the
+result.
 """
 
 import asyncio
@@ -22,11 +23,11 @@ from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.model.sleep import Rest, Sighting
 from relay.operator.databases import identity
-from relay.rules.duplicates import oid_of
-from relay.rules.places import Server
-from relay.rules.room import Room, lack_of, remedy
-from relay.rules.serving import ANSWER_S, SOON_S, Refusal, Serving, Work
-from relay.rules.visits import lacks_sync
+from relay.rules.databases.duplicates import oid_of
+from relay.rules.databases.lifecycle import ANSWER_S, SOON_S, Refusal, Serving, Work
+from relay.rules.databases.server_limits import Server
+from relay.rules.databases.spare_connections import Room, lack_of, remedy
+from relay.rules.databases.visit_schedule import lacks_sync
 from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.outbox.registry import RegistryKeeper
 from relay.runtime.process import Process

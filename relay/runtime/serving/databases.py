@@ -12,7 +12,7 @@ from relay.database.connection.pool import server_name
 from relay.errors import RelayError
 from relay.model.loop import LoopName
 from relay.operator.findings.of_databases import of_list
-from relay.rules.places import Server
+from relay.rules.databases.server_limits import Server
 from relay.runtime.list_faults import ListFaults
 from relay.runtime.process import Process
 from relay.runtime.serving.database import ServedDatabase, Terms

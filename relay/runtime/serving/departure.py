@@ -8,7 +8,7 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS
 from relay.errors import RelayError
 from relay.operator.databases import identity
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from relay.runtime.process import Process
 from relay.runtime.shutdown import cancel
 from relay.runtime.startup import open_pool

@@ -1,11 +1,11 @@
-"""Applies the rule for duplicates (`relay.rules.duplicates`) to names that answer one by one, and may move."""
+"""Applies the rule for duplicates (`relay.rules.databases.duplicates`) to names that answer singly, and may move."""
 
 import asyncio
 import contextlib
 import time
 from collections.abc import Callable
 
-from relay.rules.duplicates import Identities
+from relay.rules.databases.duplicates import Identities
 
 # How long a name waits for an earlier one that is being asked. If that answers later, it takes over.
 _EARLIER_S = 1.0

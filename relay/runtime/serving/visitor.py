@@ -19,9 +19,9 @@ from relay.database.store.rows import as_jsonb
 from relay.errors import SchemaError
 from relay.model.sleep import Outage, Visited
 from relay.operator.databases import identity
-from relay.rules import visits
-from relay.rules.serving import SOON_S, Work
-from relay.rules.shares import ALIVE_S
+from relay.rules.databases import visit_schedule
+from relay.rules.databases.lifecycle import SOON_S, Work
+from relay.rules.flow.fleet_rate_limit import ALIVE_S
 from relay.runtime.process import Process
 from relay.runtime.serving.lookout import Lookout
 from relay.telemetry.tally import Gauge
@@ -150,7 +150,7 @@ class Visitor:
         self.seen_s = time.monotonic()
         # Counted from the start of the statement, which cannot see a job that was committed later.
         took_s, section = self.seen_s - began_s, self._section
-        in_s = visits.next_visit_in_s(
+        in_s = visit_schedule.next_visit_in_s(
             section.name, time.time() - took_s, every_s=section.visit_s, lag=self._process.visit_lag
         )
         if found.untidy and found.attended:
@@ -184,4 +184,4 @@ class Visitor:
         ages_s = [retention.done_s, retention.dead_s, retention.attempt_s]
         ages_s += [age_s for each in process.destinations.values() for age_s in (each.retention.done_s, each.max_age_s)]
         ages_s += [policy.disable_after_s, policy.discard_after_s] if policy else []
-        return visits.tidy_s(ages_s)
+        return visit_schedule.tidy_s(ages_s)

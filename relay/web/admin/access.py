@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from relay.model.destination import Role
-from relay.rules.egress import within
+from relay.rules.access.egress import within
 
 SESSION_S = 8 * 3600
 # How many wrong tokens an address may send in a minute, and how many addresses are remembered.

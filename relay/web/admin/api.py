@@ -14,7 +14,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from relay.model.destination import Role
-from relay.operator.traffic import PERIODS
+from relay.operator.status.traffic import PERIODS
 from relay.text.json_text import write_json
 from relay.web.admin import deprecated
 from relay.web.admin.access import actor

@@ -7,7 +7,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.operator.dead_letters import DeadLetters
+from relay.operator.bulk.dead_letters import DeadLetters
 from relay.web.admin.access import Session
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import FILTERS, JOB_FILTERS, filters_in, number, text

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from relay.operator.traffic import Step
+from relay.operator.status.traffic import Step
 
 WIDTH, HEIGHT = 600, 120
 

@@ -7,9 +7,9 @@ from typing import Literal, get_args
 
 from relay.model.finding import OF_REPLICAS, Finding, worst_first
 from relay.operator.databases import Directory
-from relay.operator.fan_out import Done, Outcome
 from relay.operator.findings import of_databases
-from relay.operator.status import DestinationStatus
+from relay.operator.several.fan_out import Done, Outcome
+from relay.operator.status.snapshot import DestinationStatus
 from relay.text.commands import on_database
 from relay.web.admin.findings import finding_path
 from relay.web.admin.service import Overview

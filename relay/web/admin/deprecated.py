@@ -6,7 +6,7 @@ openapi.yaml describes each, and names what replaces it.
 from dataclasses import asdict, replace
 from typing import Any
 
-from relay.operator.listing import JobPage
+from relay.operator.jobs.listing import JobPage
 from relay.web.admin.service import AdminService, JobView, Overview
 
 _OF_SUMMARY = ("holds_lane", "redrive", "behind")

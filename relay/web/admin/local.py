@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
 from itertools import zip_longest
 
-from relay.operator.traffic import percentile
+from relay.operator.status.traffic import percentile
 from relay.telemetry.sources import Slots
 from relay.telemetry.tally import Tally
 

@@ -10,26 +10,26 @@ from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
 from relay.config.yaml_parser import LOADER
-from relay.operator.audit import Operation
+from relay.operator.bulk.route import Routed
 from relay.operator.capture.listing import CaptureList
 from relay.operator.endpoints.changes import Added, Deleted
 from relay.operator.endpoints.erasure import ErasedTenant
 from relay.operator.endpoints.history import EndpointJobDetails, EndpointJobPage
 from relay.operator.endpoints.outcomes import TenantOutcomes
 from relay.operator.endpoints.oversight import FoundEndpoints
+from relay.operator.endpoints.portal_links import PortalLink, PortalRevocation
 from relay.operator.endpoints.resending import Resent
 from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.rotation import CurrentSecret
 from relay.operator.endpoints.saving import ChangedEndpoint
 from relay.operator.endpoints.trial import Trial
-from relay.operator.jobs import Cancelled
-from relay.operator.listing import JobPage
-from relay.operator.ping import Pinged, PingRequest
-from relay.operator.portal import PortalLink, PortalRevocation
-from relay.operator.replays import Plan, Replay
-from relay.operator.route import Routed
-from relay.operator.status import Forecast
-from relay.operator.traffic import Step
+from relay.operator.history.replays import Plan, Replay
+from relay.operator.jobs.listing import JobPage
+from relay.operator.jobs.single import Cancelled
+from relay.operator.status.audit_log import Operation
+from relay.operator.status.snapshot import Forecast
+from relay.operator.status.traffic import Step
+from relay.operator.trials.ping import Pinged, PingRequest
 from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
 from relay.web.admin.database_paths import PARAMETER, in_database

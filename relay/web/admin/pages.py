@@ -11,13 +11,13 @@ from relay.model.capture import FAULT_DESTINATION
 from relay.model.discard import ALL_REASONS, REVOCABLE_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.model.finding import STOP_ALL
+from relay.operator.bulk.dead_letters import leaves_out_endpoints
 from relay.operator.capture.listing import FAULTS_COUNTED
-from relay.operator.dead_letters import leaves_out_endpoints
 from relay.operator.endpoints.scope import is_name
-from relay.operator.listing import WAITING
-from relay.operator.status import Forecast
-from relay.operator.tail import WIDTH
-from relay.operator.traffic import PERIODS
+from relay.operator.jobs.listing import WAITING
+from relay.operator.jobs.tail import WIDTH
+from relay.operator.status.snapshot import Forecast
+from relay.operator.status.traffic import PERIODS
 from relay.web.admin.access import Session
 from relay.web.admin.find import meanings
 from relay.web.admin.findings import codes_by_destination, troubled_first

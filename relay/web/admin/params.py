@@ -6,9 +6,9 @@ from starlette.exceptions import HTTPException
 
 from relay.model.delivery import LARGEST_ID
 from relay.model.discard import ALL_REASONS
-from relay.operator.dead_letters import Position
-from relay.operator.listing import parse_cursor
-from relay.operator.selection import IndexPosition, Selection
+from relay.operator.bulk.dead_letters import Position
+from relay.operator.jobs.listing import parse_cursor
+from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.text.times import parse_duration, parse_time
 
 FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error")

@@ -13,18 +13,19 @@ from relay.model.destination import Destination, Role
 from relay.model.endpoint import PREFIX, EndpointPolicy
 from relay.model.finding import Finding
 from relay.model.portal import PortalPolicy
-from relay.operator.audit import Operation, audit_log
-from relay.operator.bulk import Bulk
-from relay.operator.cancellation import WaitingJobs
+from relay.operator.bulk.batches import Bulk
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetters, Page, Position, leaves_out_endpoints
+from relay.operator.bulk.erasure import Erasure
+from relay.operator.bulk.retries import Retries
+from relay.operator.bulk.route import Routed, route
 from relay.operator.capture.listing import CaptureList, list_captures
-from relay.operator.configured import DestinationView, configured
-from relay.operator.dead_letters import BEHIND_CAP, DeadLetters, Page, Position, leaves_out_endpoints
-from relay.operator.endpoint_summary import EndpointSummary
-from relay.operator.erasure import Erasure
+from relay.operator.destinations.configured import DestinationView, configured
+from relay.operator.destinations.registry import Destinations
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, sampled_jobs
-from relay.operator.jobs import Cancelled, JobDetails, Jobs, with_request, without_responses
-from relay.operator.listing import (
+from relay.operator.history.replays import Replays
+from relay.operator.jobs.listing import (
     DUE_FILTERS,
     SORTS,
     STATUS_FILTERS,
@@ -34,18 +35,17 @@ from relay.operator.listing import (
     count_jobs,
     list_jobs,
 )
-from relay.operator.ping import Pinged, PingRequest, ping, record, request
-from relay.operator.registry import Destinations
-from relay.operator.replays import Replays
-from relay.operator.retries import Retries
-from relay.operator.route import Routed, route
-from relay.operator.selection import IndexPosition, Selection
-from relay.operator.sleep import Asleep
-from relay.operator.status import LiveReplica, WaitingLane
-from relay.operator.tail import EndedAttempt, newest
-from relay.operator.traffic import Step, traffic
-from relay.operator.vacuum import VacuumHolder
-from relay.rules.captures import reworded
+from relay.operator.jobs.selection import IndexPosition, Selection
+from relay.operator.jobs.single import Cancelled, JobDetails, Jobs, with_request, without_responses
+from relay.operator.jobs.tail import EndedAttempt, newest
+from relay.operator.status.audit_log import Operation, audit_log
+from relay.operator.status.endpoint_summary import EndpointSummary
+from relay.operator.status.sleep import Asleep
+from relay.operator.status.snapshot import LiveReplica, WaitingLane
+from relay.operator.status.traffic import Step, traffic
+from relay.operator.status.vacuum import VacuumHolder
+from relay.operator.trials.ping import Pinged, PingRequest, ping, record, request
+from relay.rules.diagnosis.captures import reworded
 from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
 from relay.text.commands import on_database

@@ -7,8 +7,8 @@ from starlette.responses import HTMLResponse, Response
 
 from relay import __version__
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
-from relay.operator.dead_letters import BEHIND_CAP
-from relay.rules import census
+from relay.operator.bulk.dead_letters import BEHIND_CAP
+from relay.rules.diagnosis import endpoint_counts
 from relay.text.counts import by_name, counted
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
@@ -64,7 +64,7 @@ class Templating:
             dead_path=dead_path,
             finding_path=finding_path,
             census_paths=CENSUS_PATHS,
-            census_parts=census.parts,
+            census_parts=endpoint_counts.parts,
         )
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:

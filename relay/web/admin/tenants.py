@@ -6,8 +6,8 @@ from relay.errors import RelayError
 from relay.model.endpoint import EndpointPolicy
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.oversight import tenant_of
+from relay.operator.endpoints.portal_links import PortalSessions
 from relay.operator.endpoints.scope import Scope
-from relay.operator.portal import PortalSessions
 
 
 class Tenants:

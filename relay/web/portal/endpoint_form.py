@@ -9,7 +9,7 @@ from relay.errors import InvalidFieldError
 from relay.model.endpoint import EndpointPolicy
 from relay.operator.endpoints.changes import NO_FILTER, Fields
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.endpoint_destination import origin_of
+from relay.rules.requests.endpoint_destination import origin_of
 from relay.web.portal.visit import Visit
 
 

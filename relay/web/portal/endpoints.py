@@ -3,7 +3,7 @@
 from starlette.responses import Response
 
 from relay.operator.endpoints import catalogue, changes, history, outcomes, retrying, rotation, trial, waiting
-from relay.rules.topics import matches
+from relay.rules.matching.topics import matches
 from relay.web.portal import trial_result
 from relay.web.portal.guard import Page
 from relay.web.portal.pages import BUSY, Pages, refused_as

@@ -9,7 +9,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from relay.model.portal import PortalPolicy
-from relay.operator.portal import REMEMBERED_S
+from relay.operator.endpoints.portal_links import REMEMBERED_S
 from relay.web.portal import browser
 from relay.web.portal.guard import COOKIE, Guard
 from relay.web.portal.templating import Templating

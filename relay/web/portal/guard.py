@@ -24,7 +24,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.errors import AllowanceError, InvalidFieldError, NotFoundError, ProxyDownError, RelayError
 from relay.model.portal import PortalPolicy
-from relay.operator.portal import PortalSessions
+from relay.operator.endpoints.portal_links import PortalSessions
 from relay.telemetry import event
 from relay.telemetry.log import DATABASE
 from relay.text.times import duration

@@ -11,7 +11,7 @@ from starlette.responses import RedirectResponse, Response
 from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import Given
 from relay.model.portal import Look
-from relay.operator.portal import Session
+from relay.operator.endpoints.portal_links import Session
 
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
 

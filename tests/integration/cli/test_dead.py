@@ -7,8 +7,8 @@ import pytest
 import pytest_asyncio
 
 from relay.database.connection.pool import Database
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, fail, rows
 
 SKIPPED = {**DEAD, "holds_lane": "false"}

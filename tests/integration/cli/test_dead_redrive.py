@@ -9,8 +9,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import (
     DEAD,
     DONE,

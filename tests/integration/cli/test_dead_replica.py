@@ -10,8 +10,8 @@ from aiohttp import web
 
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import Connection, Insert, rows, until
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation

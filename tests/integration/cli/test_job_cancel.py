@@ -12,7 +12,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.errors import LaneContentionError
-from relay.operator.jobs import Jobs
+from relay.operator.jobs.single import Jobs
 from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of, until
 from tests.integration.cli.races import CHANGING_HOLDER, blocks_another, settle, settle_lanes
 

@@ -8,8 +8,8 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.operator.cancellation import WaitingJobs
-from relay.operator.selection import Selection
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import (
     DEAD,
     DONE,

@@ -8,9 +8,9 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.operator.cancellation import WaitingJobs
-from relay.operator.jobs import Jobs
-from relay.operator.selection import Selection
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs
 from tests.integration.cli.conftest import RUNNING, Connection, Insert, rows, status_of, until
 from tests.integration.cli.races import NO_LOCK, blocks_another, is_waiting, pause_discards, settle_without_commit
 

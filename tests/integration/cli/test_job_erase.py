@@ -1,7 +1,7 @@
 """`relay job erase` leaves nothing about a person in the database."""
 
-from relay.operator.erasure import Erasure
-from relay.operator.selection import Selection
+from relay.operator.bulk.erasure import Erasure
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of
 from tests.integration.cli.test_job_cancel_many import SmallPages
 

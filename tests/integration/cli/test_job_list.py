@@ -13,8 +13,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
-from relay.operator.listing import STATUSES, list_jobs, parse_cursor
-from relay.operator.selection import IndexPosition, Selection
+from relay.operator.jobs.listing import STATUSES, list_jobs, parse_cursor
+from relay.operator.jobs.selection import IndexPosition, Selection
 from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail
 from tests.integration.cli.test_dead_plans import NOTHING
 from tests.integration.cli.test_job_cancel_many import SmallPages

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.operator.retries import Retries
-from relay.operator.selection import Selection
+from relay.operator.bulk.retries import Retries
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import DEAD, RUNNING, Connection, Insert, Relay, expected_report, fail, rows
 from tests.integration.cli.test_job_cancel_many import SmallPages
 

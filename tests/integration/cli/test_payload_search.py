@@ -3,9 +3,9 @@
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.operator import listing
-from relay.operator.listing import list_jobs, parse_cursor
-from relay.operator.selection import Selection
+from relay.operator.jobs import listing
+from relay.operator.jobs.listing import list_jobs, parse_cursor
+from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import Insert, Relay
 
 

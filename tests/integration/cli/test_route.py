@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.operator.route import Routed, route
+from relay.operator.bulk.route import Routed, route
 from tests.integration.cli.conftest import Connection, Insert, Relay, rows
 
 JOBS = "SELECT destination, status FROM outbox.job ORDER BY id"

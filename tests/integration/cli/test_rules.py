@@ -4,7 +4,7 @@ from pathlib import Path
 
 from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
-from relay.operator.tail import newest
+from relay.operator.jobs.tail import newest
 from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, configure, fail, rows, status_of
 
 ENDED = {"status": "'discarded'", "holds_lane": "false", "finished_at": "'2026-01-02 03:04:05+00'"}

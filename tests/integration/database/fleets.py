@@ -2,7 +2,7 @@
 
 import time
 
-from relay.rules.fingerprints import ROLLOUT_S
+from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 
 _DISAGREEING = """
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, fingerprints)

@@ -11,7 +11,7 @@ from psycopg import sql
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.model.claim import START, Range
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"

@@ -17,16 +17,16 @@ from relay.maintenance.replay import Replayer
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded, DiscardReason
-from relay.operator.backfill import Backfiller
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.jobs import Jobs as SingleJobs
-from relay.operator.registry import Destinations
-from relay.operator.replays import Replays
-from relay.operator.route import Routed, route
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.route import Routed, route
+from relay.operator.destinations.registry import Destinations
+from relay.operator.history.backfill import Backfiller
+from relay.operator.history.replays import Replays
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.pipeline.settle import Settler
-from relay.rules.discard import expiry, may_be_superseded, rejection
-from relay.rules.filter_syntax import parse_filter
+from relay.rules.matching.discard import expiry, may_be_superseded, rejection
+from relay.rules.matching.filter_syntax import parse_filter
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, retry
 
 PAST, LATER = sql.SQL("now() - interval '1 s'"), sql.SQL("now() + interval '1 d'")

@@ -9,7 +9,7 @@ import pytest
 from relay.database.schema.migrate import migrate
 from relay.database.store import rows
 from relay.model.claim import Range
-from relay.operator.status import what_to_count
+from relay.operator.status.snapshot import what_to_count
 from tests.integration.database.plan import Planner, Statistics, buffers, scanned
 
 FEW, MANY = 60, 3_000

@@ -13,7 +13,7 @@ from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.model.served import ServedDestinations
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
 
 REFUSE = "ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (NOT starts_with(topic, 'relay.')) NOT VALID"

@@ -9,7 +9,7 @@ from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.database.store.fleet import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.rules.fingerprints import ROLLOUT_S
+from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from tests.integration.database.fleets import compare
 from tests.support.table import rows
 

@@ -9,7 +9,7 @@ from relay.database.schema.unchecked import unchecked_problems
 from relay.database.store.fleet import Fleet
 from relay.maintenance.routing import Router
 from relay.model.served import ServedDestinations
-from relay.operator.route import Routed, route
+from relay.operator.bulk.route import Routed, route
 from tests.integration.schema.rows import column, insert, rows, subscribe, value
 
 LANES = "SELECT destination, array_agg(payload::text ORDER BY id) FROM outbox.job GROUP BY 1 ORDER BY 1"

@@ -20,10 +20,10 @@ from relay.maintenance.gauges import Sampler
 from relay.maintenance.marker import Marker
 from relay.maintenance.sweep import Sweeper
 from relay.model.marks import Mark
-from relay.operator.status import Status, status
+from relay.operator.status.snapshot import Status, status
 from relay.pipeline.claim import fronts as fronts_module
 from relay.pipeline.claim.fronts import Fronts
-from relay.rules import marks as rules
+from relay.rules.scans import marks as rules
 from relay.telemetry.tally import Tally
 from tests.conftest import Connection
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
@@ -73,7 +73,7 @@ async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.Monk
     await producer.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
     await producer.execute("SELECT 1")
     one = Sampler(pool, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
-    monkeypatch.setattr("relay.rules.cooldown._FACTOR", 0)
+    monkeypatch.setattr("relay.rules.scans.cooldown._FACTOR", 0)
     for _ in range(3):
         await one.step()
     assert one.mark is not None

@@ -13,9 +13,9 @@ from relay.database.store.retention import retain_jobs
 from relay.errors import RelayError
 from relay.maintenance.replay import Replayer
 from relay.model.delivery import Job
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.replays import Replay, Replays
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.history.replays import Replay, Replays
+from relay.operator.jobs.selection import Selection
 from relay.text.times import instant
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
@@ -169,7 +169,7 @@ async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: 
 async def test_an_entity_with_too_many_jobs_is_refused_by_name(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.replays.MOST_OF_ONE_ENTITY", 2)
+    monkeypatch.setattr("relay.operator.history.replays.MOST_OF_ONE_ENTITY", 2)
     await jobs.add_many(3, "large")
     small = await jobs.add_many(2, "small")
     await deliver(store)

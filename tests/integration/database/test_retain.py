@@ -13,8 +13,8 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.database.store.jobs import Store
 from relay.database.store.retention import retain_attempts, retain_dead, retain_jobs
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 from tests.integration.database.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
 
 HOUR_S = 3600.0

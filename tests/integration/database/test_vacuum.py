@@ -12,10 +12,10 @@ from relay.cli.status_output import status_text
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
-from relay.operator import vacuum
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine
-from relay.operator.status import Status
+from relay.operator.status import vacuum
+from relay.operator.status.snapshot import Status
 from relay.telemetry.tally import Tally
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs

@@ -10,11 +10,11 @@ from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.delivery import Settlement
 from relay.model.served import ServedDestinations
-from relay.operator.cancellation import WaitingJobs
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.registry import Destinations
-from relay.operator.route import Routed, route
-from relay.operator.selection import Selection
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.route import Routed, route
+from relay.operator.destinations.registry import Destinations
+from relay.operator.jobs.selection import Selection
 from tests.conftest import POOLER, Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done
 

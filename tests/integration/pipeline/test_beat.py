@@ -11,10 +11,10 @@ from relay.database.store.fleet import Fleet
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from relay.pipeline.beat import Beat
 from relay.pipeline.queue import DestinationQueue
-from relay.rules.shares import BEAT_S
+from relay.rules.flow.fleet_rate_limit import BEAT_S
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import job
 from tests.support.logged import records

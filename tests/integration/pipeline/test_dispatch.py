@@ -18,8 +18,8 @@ from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
-from relay.rules.fair_slots import FairSlots
-from relay.rules.shares import Share
+from relay.rules.flow.fair_slots import FairSlots
+from relay.rules.flow.fleet_rate_limit import Share
 from tests.integration.pipeline.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)

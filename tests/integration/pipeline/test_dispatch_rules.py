@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from relay.model.discard import Discard
 from relay.pipeline.dispatch import CHAIN_LIMIT
-from relay.rules.fair_slots import Account
-from relay.rules.filter_syntax import parse_filter
+from relay.rules.flow.fair_slots import Account
+from relay.rules.matching.filter_syntax import parse_filter
 from tests.integration.pipeline.stage import job
 from tests.integration.pipeline.test_dispatch import SHOP, Harness
 

@@ -14,7 +14,7 @@ from relay.pipeline.junction import Junction
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
-from relay.rules.fair_slots import FairSlots
+from relay.rules.flow.fair_slots import FairSlots
 from tests.integration.pipeline.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)

@@ -9,7 +9,7 @@ import pytest
 
 from relay.config.endpoint_input import checked_filter
 from relay.errors import InvalidFieldError
-from relay.rules.filters import evaluate
+from relay.rules.matching.filters import evaluate
 from tests.conftest import Connection
 from tests.integration.portal.customers import Customer, text
 from tests.integration.tenants.conftest import URL, added, installation, rows  # noqa: F401 - a fixture

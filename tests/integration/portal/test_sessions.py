@@ -7,7 +7,7 @@ import pytest
 
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.erasure import erase_tenant
-from relay.operator.portal import forget_sessions
+from relay.operator.endpoints.portal_links import forget_sessions
 from tests.integration.portal.customers import BASE, KEYS, site, text
 from tests.integration.tenants.conftest import added, rows, with_policy
 from tests.integration.tenants.policy import FIRST, OTHER

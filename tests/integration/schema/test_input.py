@@ -5,7 +5,7 @@ import json
 import pytest
 from psycopg import errors
 
-from relay.rules.request import RESERVED_HEADERS, RESERVED_PREFIXES
+from relay.rules.requests.headers import RESERVED_HEADERS, RESERVED_PREFIXES
 from tests.integration.schema.rows import Connection, column, insert, rows, subscribe, value
 from tests.integration.schema.test_states import ILLEGAL, OTHER_TABLES
 

@@ -11,7 +11,7 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import Problem, add_problems, catalog_problems, sequence_problems
 from relay.database.statements import SQL
-from relay.operator.ids import advance_ids
+from relay.operator.restore.advance_ids import advance_ids
 from tests.integration.schema.rows import Connection, connected, insert
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres

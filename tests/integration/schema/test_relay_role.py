@@ -17,7 +17,7 @@ from relay.model.delivery import ErrorClass, Failure, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from relay.model.served import ServedDestinations
 from relay.operator.check.database import missing_privileges
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import settled_ids
 from tests.integration.schema.rows import Connection, insert
 

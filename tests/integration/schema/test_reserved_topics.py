@@ -5,7 +5,7 @@ import re
 import pytest
 from psycopg import errors
 
-from relay.rules.topics import is_event_topic
+from relay.rules.matching.topics import is_event_topic
 from tests.integration.schema.rows import Connection, column, insert, subscribe
 from tests.support.pages import text
 

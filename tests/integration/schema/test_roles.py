@@ -8,7 +8,7 @@ from psycopg.conninfo import make_conninfo
 from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.model.served import ServedDestinations
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.integration.schema.rows import Connection, column, insert, value
 
 WRITABLE = {

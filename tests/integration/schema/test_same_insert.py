@@ -9,7 +9,7 @@ import pytest
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.errors import SchemaError
-from relay.rules.topics import is_event_topic
+from relay.rules.matching.topics import is_event_topic
 from tests.integration.schema.inserts import (
     DEFAULT,
     OWNER,

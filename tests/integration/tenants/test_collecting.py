@@ -4,7 +4,7 @@ import pytest
 
 from relay.operator.endpoints import changes, oversight, viewing
 from relay.operator.endpoints.catalogue import sync_catalogue
-from relay.operator.jobs import Jobs
+from relay.operator.jobs.single import Jobs
 from tests.integration.schema.rows import subscribe, value
 from tests.integration.tenants.conftest import added, job, with_policy
 

@@ -4,9 +4,9 @@ import pytest
 
 from relay.errors import NotFoundError
 from relay.maintenance.erasures import Eraser
+from relay.operator.bulk.route import Routed, route
 from relay.operator.endpoints import erasure, history
 from relay.operator.endpoints.history import JobFilter
-from relay.operator.route import Routed, route
 from tests.integration.schema.rows import column, connected
 from tests.integration.tenants.conftest import DONE, added, job, rows
 

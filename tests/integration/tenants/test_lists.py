@@ -12,13 +12,13 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.operator.cancellation import WaitingJobs
-from relay.operator.dead_letters import DeadLetters
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.endpoints.scope import Scope
-from relay.operator.listing import WIDTH, count_jobs, list_jobs, parse_cursor
-from relay.operator.retries import Retries
-from relay.operator.selection import Selection
+from relay.operator.jobs.listing import WIDTH, count_jobs, list_jobs, parse_cursor
+from relay.operator.jobs.selection import Selection
 from tests.conftest import Connection
 from tests.integration.cli.test_job_cancel_many import SmallPages
 from tests.integration.tenants.conftest import DEAD, DONE, added, failed, job, rows

@@ -3,13 +3,13 @@
 import json
 from dataclasses import replace
 
-from relay.operator.dead_letters import DeadLetters
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.route import Routed, route
+from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints import changes, oversight
 from relay.operator.endpoints.scope import Scope
-from relay.operator.jobs import Jobs
-from relay.operator.registry import Destinations
-from relay.operator.route import Routed, route
-from relay.operator.selection import WIDTH, Selection
+from relay.operator.jobs.selection import WIDTH, Selection
+from relay.operator.jobs.single import Jobs
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, added, job, rows
 from tests.integration.tenants.policy import POLICY

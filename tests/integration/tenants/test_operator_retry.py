@@ -4,10 +4,10 @@ import re
 
 import pytest
 
+from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.endpoints.scope import Scope
-from relay.operator.retries import Retries
-from relay.operator.selection import Selection
+from relay.operator.jobs.selection import Selection
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, added, job, rows
 from tests.integration.tenants.policy import POLICY

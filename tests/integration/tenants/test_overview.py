@@ -10,9 +10,9 @@ import pytest
 from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.operator.endpoints.scope import Scope
-from relay.operator.status import status
-from relay.operator.traffic import traffic
-from relay.rules.census import Census, line
+from relay.operator.status.snapshot import status
+from relay.operator.status.traffic import traffic
+from relay.rules.diagnosis.endpoint_counts import Census, line
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
 from tests.conftest import Connection

@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 import pytest
 
 from relay.model.job_state import EarlierDelivery
+from relay.operator.bulk.erasure import Erasure
 from relay.operator.endpoints import erasure, history, outcomes, resending
 from relay.operator.endpoints.scope import Scope
-from relay.operator.erasure import Erasure
-from relay.operator.jobs import Jobs
-from relay.operator.selection import Selection
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, DEAD, DONE, added, job, rows
 

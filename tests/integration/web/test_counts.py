@@ -5,7 +5,7 @@ import re
 
 import httpx
 
-from relay.operator.listing import COUNTED
+from relay.operator.jobs.listing import COUNTED
 from relay.web.admin.service import OFFERED
 from tests.conftest import Connection
 from tests.integration.web.seed import Seeded

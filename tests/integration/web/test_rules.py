@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from relay.model.destination import RequestForm
-from relay.rules.filter_syntax import parse_filter
+from relay.rules.matching.filter_syntax import parse_filter
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, Site, form_token

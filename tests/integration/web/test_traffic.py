@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from relay.operator.traffic import Step
+from relay.operator.status.traffic import Step
 from relay.web.admin import chart
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)

@@ -7,7 +7,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from relay.rules.filter_syntax import OPERATORS
+from relay.rules.matching.filter_syntax import OPERATORS
 from relay.text.durations import DURATION
 from tests.release.chart.helm import CHART
 from tests.support.settings_schema import described_schema

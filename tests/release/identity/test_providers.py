@@ -6,8 +6,8 @@ import threading
 import pytest
 from aiohttp import web
 
-from relay.http import identities, renewal
-from relay.http.sender import Sender
+from relay.http.auth import cloud_identities, renewal
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, AzureIdentity, Destination, GoogleIdentity
 from tests.support.receiver import accept
@@ -86,8 +86,8 @@ async def test_a_cloud_that_hangs_has_few_threads_and_delays_no_other(send, goog
     with google.slow():
         found = await asyncio.gather(*(send(GoogleIdentity(f"audience-{n}"), deadline_s=0.3) for n in range(24)))
         assert set(found) == {TOO_LATE}
-        await asyncio.to_thread(google.wait_for, identities.MOST_THREADS)
-        assert len(threads() - before) == identities.MOST_THREADS
+        await asyncio.to_thread(google.wait_for, cloud_identities.MOST_THREADS)
+        assert len(threads() - before) == cloud_identities.MOST_THREADS
         assert await send(AzureIdentity("api://orders/.default")) == 204
     assert len(azure.calls) == 1
     assert [await send(GoogleIdentity(f"audience-{n}")) for n in range(24)] == [204] * 24
@@ -100,17 +100,17 @@ async def test_a_call_that_never_ends_is_left_behind_a_few_times(send, aws, tmp_
     (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")
     identity = AwsIdentity("lambda")
     with monkeypatch.context() as patch:
-        patch.setattr(identities, "ABANDONED_S", 0.2)
+        patch.setattr(cloud_identities, "ABANDONED_S", 0.2)
         patch.setenv("AWS_CONFIG_FILE", str(tmp_path / "profile"))
         patch.delenv("AWS_WEB_IDENTITY_TOKEN_FILE")
         try:
-            found = [await send(identity) for _ in range(identities.MOST_ABANDONED + 2)]
-            while not started.exists() or len(started.read_text()) < identities.MOST_ABANDONED:
+            found = [await send(identity) for _ in range(cloud_identities.MOST_ABANDONED + 2)]
+            while not started.exists() or len(started.read_text()) < cloud_identities.MOST_ABANDONED:
                 await asyncio.sleep(0.02)
         finally:
             hangs.unlink()
-    assert ["have not ended" in each for each in found] == [False] * identities.MOST_ABANDONED + [True] * 2
+    assert ["have not ended" in each for each in found] == [False] * cloud_identities.MOST_ABANDONED + [True] * 2
     while await send(identity) != 204:
         await asyncio.sleep(0.02)
-    assert len(started.read_text()) == identities.MOST_ABANDONED
+    assert len(started.read_text()) == cloud_identities.MOST_ABANDONED
     assert aws.issued

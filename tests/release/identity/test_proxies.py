@@ -13,7 +13,7 @@ import pytest
 import trustme
 
 from relay.errors import ProxyDownError
-from relay.http.proxied_sender import ProxiedSender
+from relay.http.senders.proxied_sender import ProxiedSender
 from relay.model.delivery import ErrorClass, Fault
 from relay.model.destination import Destination, Tls
 from relay.model.endpoint import EndpointProxy

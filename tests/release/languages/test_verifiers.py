@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer
-from relay.rules.request import headers
+from relay.rules.requests.headers import headers
 from tests.support.npm import modules
 from tests.system.credentials.test_signatures import JOB, SECRET, configured
 from tests.unit.config.conftest import Load

@@ -12,8 +12,8 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 from tests.stress.chaos.crash import crash
 from tests.stress.chaos.databases import Blow, Member, Server
 from tests.stress.chaos.fleet import Fleet

@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 from relay.config import Settings, load, warnings
 from relay.config.environment import variables
 from relay.errors import ConfigError
-from relay.http import dial
+from relay.http.connections import dial
 from relay.model.delivery import Job
-from relay.rules import egress
-from relay.rules.request import headers
+from relay.rules.access import egress
+from relay.rules.requests.headers import headers
 from tests.stress.fuzz.case import NASTY, SECRET, Check, came_to, texts
 
 _EXAMPLE = (Path(__file__).parents[3] / "relay.example.yaml").read_text().replace("{ file: /run", "{ env: H } # {")

@@ -20,7 +20,7 @@ import relay
 from relay import __version__
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from relay.rules.request import valid_traceparent, valid_tracestate
+from relay.rules.requests.headers import valid_traceparent, valid_tracestate
 from tests.stress.fuzz.case import NASTY, Check, came_to, texts
 from tests.support.postgres import Postgres
 from tests.support.sink import ANSWER, Sink, Take, listening, parts

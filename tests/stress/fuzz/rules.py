@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.model.delivery import Answer, ErrorClass, Fault
-from relay.rules import egress
-from relay.rules.classify import classify, requested_wait_s, retry_after_s
-from relay.rules.request import header_fault, valid_traceparent, valid_tracestate
-from relay.rules.signing import secret_bytes
+from relay.rules.access import egress
+from relay.rules.outcomes.classify import classify, requested_wait_s, retry_after_s
+from relay.rules.requests.headers import header_fault, valid_traceparent, valid_tracestate
+from relay.rules.requests.signing import secret_bytes
 from relay.text.times import parse_time
 from tests.stress.fuzz.case import came_to, texts
 

@@ -9,9 +9,9 @@ from relay.database.connection.pool import Database
 from relay.database.store.repair import unblock_lanes
 from relay.database.store.retention import retain_dead
 from relay.errors import RelayError
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.jobs import Jobs
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs
 from tests.stress.histories.replica import Record
 
 # A job that a rule has discarded can be redriven too.

@@ -14,8 +14,8 @@ from relay.database.store.discards import Discards, Look
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
-from relay.rules.discard import expiry, may_be_superseded, rejection
-from relay.rules.filter_syntax import parse_filter
+from relay.rules.matching.discard import expiry, may_be_superseded, rejection
+from relay.rules.matching.filter_syntax import parse_filter
 from tests.stress.chaos.rules import SETTINGS
 
 MAX_AGE_S = 86_400

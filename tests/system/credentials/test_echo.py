@@ -6,17 +6,17 @@ import json
 import pytest
 from aiohttp import web
 
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer, Failure, Result
 from relay.model.destination import Destination
-from relay.operator.ping import ping
-from relay.rules.decide import decide
-from relay.rules.request import headers
+from relay.operator.trials.ping import ping
+from relay.rules.outcomes.settlement import decide
+from relay.rules.requests.headers import headers
 from tests.support.receiver import Arrival, Connection, receiving
 from tests.system.credentials.conftest import Setting
 from tests.unit.config.conftest import SECRET as SIGNING_SECRET
 from tests.unit.config.conftest import Load
-from tests.unit.rules.test_decide import JOB
+from tests.unit.rules.test_settlement import JOB
 
 BEARER = "auth: {bearer: {env: K}}"
 CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, client_secret: {env: K}}}"

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from relay.model.destination import AwsIdentity, Destination, GoogleIdentity
-from relay.operator.direct import unstored_job
-from relay.rules.aws_request import signed_headers
-from relay.rules.fingerprints import target
-from relay.rules.request import headers
+from relay.operator.direct_delivery import unstored_job
+from relay.rules.diagnosis.fingerprints import target
+from relay.rules.requests.aws_signing import signed_headers
+from relay.rules.requests.headers import headers
 
 SHOP = "destinations: {shop: {url: 'https://shop.example', signed: false, %s}}"
 PLAIN = Destination("shop", "https://shop.example/")

@@ -12,7 +12,7 @@ from aiohttp import web
 
 from relay.local.postgres import find_binaries
 from relay.model.destination import PrivateKey
-from relay.rules.signing import public_key, signing_key
+from relay.rules.requests.signing import public_key, signing_key
 from tests.conftest import Connection
 from tests.integration.schema.rows import column
 from tests.integration.telemetry.traces.collector import Collector

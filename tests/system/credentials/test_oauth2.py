@@ -11,7 +11,7 @@ import trustme
 from aiohttp import web
 
 from relay.errors import ExpiredError
-from relay.http import renewal
+from relay.http.auth import renewal
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
 from tests.support.receiver import Arrival, Connection, receiving, status

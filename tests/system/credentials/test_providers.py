@@ -7,8 +7,8 @@ from urllib.parse import parse_qs
 import pytest
 from aiohttp import web
 
-from relay.http import renewal
-from relay.http.sender import Sender
+from relay.http.auth import renewal
+from relay.http.senders.sender import Sender
 from tests.support.receiver import Arrival, Receiver, status
 from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET

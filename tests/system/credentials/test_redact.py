@@ -10,9 +10,9 @@ import pytest
 
 from relay.model.delivery import Answer
 from relay.model.destination import Destination
-from relay.rules.decide import decide
-from relay.rules.redact import redacted, url_parts
-from tests.unit.rules.test_decide import JOB
+from relay.rules.outcomes.redact import redacted, url_parts
+from relay.rules.outcomes.settlement import decide
+from tests.unit.rules.test_settlement import JOB
 
 SECRET = 'pä"ss /w+rd&<0123>='
 FORMS = {

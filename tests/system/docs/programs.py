@@ -10,12 +10,12 @@ from pathlib import Path
 
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer, Job
 from relay.model.destination import Destination
-from relay.rules.request import headers
-from relay.rules.signing import secret_bytes
+from relay.rules.requests.headers import headers
+from relay.rules.requests.signing import secret_bytes
 from tests.conftest import Connection
 from tests.support.pages import ROOT, snippet
 from tests.support.ports import free_port, listens

@@ -11,7 +11,7 @@ from relay.database.store.events import report_blocked
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
 from relay.model.served import ServedDestinations
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, webhook
 from tests.support.pages import blocks, text

@@ -17,8 +17,8 @@ from standardwebhooks import Webhook
 from relay.config import load
 from relay.local.sandbox import Sandbox
 from relay.model.endpoint import Credentials, SigningSecret, StoredEndpoint
-from relay.rules.endpoint_destination import as_destination
-from relay.rules.request import headers
+from relay.rules.requests.endpoint_destination import as_destination
+from relay.rules.requests.headers import headers
 from tests.conftest import Connection
 from tests.support.endpoints import KEY, SECTION, enable
 from tests.support.pages import snippet

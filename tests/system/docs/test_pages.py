@@ -13,7 +13,7 @@ from relay.cli.main import main
 from relay.config import Settings
 from relay.model.delivery import ErrorClass
 from relay.model.finding import LEVELS
-from relay.operator.ping import TOPIC
+from relay.operator.trials.ping import TOPIC
 from relay.runtime.serving.database import Condition
 from relay.telemetry.instruments import INSTRUMENTS
 from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked

@@ -13,7 +13,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.model.claim import Range
 from relay.model.destination import Destination
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
 from tests.support.pages import ROOT, blocks, text
 from tests.system.docs.wire import deliver

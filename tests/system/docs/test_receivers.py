@@ -14,9 +14,9 @@ import pytest
 
 from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey
-from relay.operator.ping import TOPIC
-from relay.rules.request import headers
-from relay.rules.signing import public_key, secret_bytes, signing_key
+from relay.operator.trials.ping import TOPIC
+from relay.rules.requests.headers import headers
+from relay.rules.requests.signing import public_key, secret_bytes, signing_key
 from tests.support.pages import inline_code, snippet, table, text
 from tests.system.docs.wire import JOB, deliver
 

@@ -4,7 +4,7 @@ import random
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.pipeline.deliver import Deliverer

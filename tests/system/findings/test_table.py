@@ -5,7 +5,7 @@ import re
 import yaml
 
 from relay.model.finding import LEVELS
-from relay.rules.topics import EVENT_TOPICS
+from relay.rules.matching.topics import EVENT_TOPICS
 from tests.support.pages import inline_code, table, text
 from tests.system.findings.ways import WAYS
 

@@ -9,8 +9,8 @@ import pytest
 import outbox_receiver as outbox
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.rules.request import headers
-from relay.rules.signing import secret_bytes
+from relay.rules.requests.headers import headers
+from relay.rules.requests.signing import secret_bytes
 from tests.system.docs.wire import JOB
 
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()

@@ -14,12 +14,12 @@ import pytest
 from aiohttp import web
 
 from relay.errors import ConfigError
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.local.listen import Behaviour, Listener
 from relay.local.received import Received
 from relay.model.delivery import Answer, Fault, Job, Result
 from relay.model.destination import Destination, RequestForm
-from relay.rules.request import headers
+from relay.rules.requests.headers import headers
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, status
 from tests.system.docs.wire import JOB

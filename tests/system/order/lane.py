@@ -3,8 +3,8 @@
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.model.delivery import Job
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.selection import Selection
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 from relay.rules.operations.report import Report
 from tests.integration.database.jobs import claim, done
 

@@ -11,11 +11,11 @@ from relay.database.store import rows
 from relay.database.store.jobs import Store
 from relay.database.store.repair import unblock_lanes
 from relay.errors import RelayError
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.jobs import Jobs as Operator
-from relay.operator.registry import Destinations
-from relay.operator.selection import Selection
-from relay.rules.request import headers
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.destinations.registry import Destinations
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs as Operator
+from relay.rules.requests.headers import headers
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, dead, done, webhook
 from tests.system.order.lane import deliver, redrive

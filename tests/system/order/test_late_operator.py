@@ -17,10 +17,10 @@ from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from relay.database.store.repair import unblock_lanes
 from relay.database.store.retention import retain_dead
-from relay.operator.cancellation import WaitingJobs
-from relay.operator.dead_letters import DeadLetters
-from relay.operator.jobs import Jobs as Operator
-from relay.operator.selection import Selection
+from relay.operator.bulk.cancellation import WaitingJobs
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs as Operator
 from tests.integration.database.jobs import Jobs, claim, dead, done, retry
 from tests.system.order.lane import deliver
 from tests.system.order.pauses import stops

@@ -7,7 +7,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
 from relay.model.destination import Destination
 from relay.pipeline.deliver import Deliverer
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids

@@ -11,7 +11,7 @@ from relay.database.store.jobs import Store
 from relay.database.store.repair import repair_stranded, unblock_lanes
 from relay.database.store.retention import retain_jobs
 from relay.errors import RelayError
-from relay.operator.registry import Destinations
+from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver

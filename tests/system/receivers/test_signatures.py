@@ -6,7 +6,7 @@ import hmac
 
 import pytest
 
-from relay.rules.signing import secret_bytes, signature
+from relay.rules.requests.signing import secret_bytes, signature
 from tests.support.receiver import OK, Connection, Handler
 from tests.support.replica import SECRET
 from tests.system.receivers.hostile import NEW_SECRET, Receivers

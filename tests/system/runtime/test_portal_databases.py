@@ -14,7 +14,7 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.config import load
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
-from relay.operator.portal import PortalSessions
+from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import CONNECTIONS
 from tests.integration.portal.customers import BASE, ORIGIN, Customer, Site, customer_of, event, text
 from tests.integration.tenants.conftest import job, rows

@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from relay.config.changes import Configuration, difference
-from relay.rules.body import shaped
-from relay.rules.fingerprints import target
+from relay.rules.diagnosis.fingerprints import target
+from relay.rules.requests.body import shaped
 from relay.slices import at_once
 from tests.support.pages import prose, snippet, text
 from tests.system.docs.wire import JOB

@@ -5,7 +5,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import databases
 from relay.errors import ConfigError
-from relay.rules.database_list import Listed
+from relay.rules.databases.list_validation import Listed
 
 SEVERAL = {"RELAY_DATABASE_DSN": "", "COMMON": "common-password", "OWN": "own-password"}
 NORTH = "databases: {named: {north: {dsn: host=north}}}\n"

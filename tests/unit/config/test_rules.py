@@ -5,8 +5,8 @@ import pytest
 from relay.config.changes import Configuration, difference
 from relay.config.filter_text import read_filter
 from relay.errors import ConfigError
-from relay.rules.discard import rules_of
-from relay.rules.filters import evaluate
+from relay.rules.matching.discard import rules_of
+from relay.rules.matching.filters import evaluate
 from tests.support.pages import snippet
 from tests.unit.config.conftest import Load, Refused
 

@@ -6,8 +6,8 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from relay.errors import ConfigError
-from relay.http import dial
-from relay.rules.egress import host_fault
+from relay.http.connections import dial
+from relay.rules.access.egress import host_fault
 from tests.unit.config.conftest import Load, Refused
 
 NO_URL = "not a URL (invalid port or host, or contains a space, backslash or control character)"

@@ -13,11 +13,11 @@ from typing import NoReturn
 import pytest
 
 from relay.errors import ShortageError
-from relay.http import dial
-from relay.http.limits import memory_bytes
-from relay.http.resolver import Resolver
-from relay.http.sender import Sender
-from relay.http.shortage import raise_if_no_port, shortage
+from relay.http.connections import dial
+from relay.http.connections.resolver import Resolver
+from relay.http.resources.limits import memory_bytes
+from relay.http.resources.shortage import raise_if_no_port, shortage
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import OAuth2
 from tests.support.receiver import HEADERS, keep_answering, receiving
@@ -74,7 +74,7 @@ async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: Names) -
 
 async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes_later(names, monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: now_s)
-    monkeypatch.setattr("relay.http.resolver.time", clock)
+    monkeypatch.setattr("relay.http.connections.resolver.time", clock)
     resolver, hanging = Resolver(256), []
     for now_s in range(0, 30, 5):
         assert await resolver.resolve(f"new.{now_s}.test") == ["127.0.0.1"]
@@ -87,7 +87,7 @@ async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes
 async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
     names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.http.resolver.FRESH_S", 0.0)
+    monkeypatch.setattr("relay.http.connections.resolver.FRESH_S", 0.0)
     resolver, hanging = Resolver(8), []
 
     async def hang(number: int) -> None:

@@ -14,14 +14,14 @@ from pathlib import Path
 import pytest
 
 from relay.errors import ShortageError, UnsentError
-from relay.http import secure
-from relay.http.sender import Sender
-from relay.http.wait import Wait
+from relay.http.resources.cpu_wait import Wait
+from relay.http.senders.sender import Sender
+from relay.http.tls import protocol
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
 from relay.model.destination import Destination, OAuth2, Tenancy, Tls
 from relay.pipeline.deliver import Deliverer
-from relay.rules import handshake_pace
-from relay.rules.handshake_pace import MOST_IN_A_TURN
+from relay.rules.flow import handshake_pace
+from relay.rules.flow.handshake_pace import MOST_IN_A_TURN
 from tests.integration.telemetry.traces.test_sampling import job
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
 from tests.unit.http.test_tls import Authority
@@ -237,7 +237,7 @@ async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender
     site.handler = keep_answering
     await post(sender, site.destination())
     [connection] = sender.pool.idle
-    assert isinstance(connection._transport, secure.Secured)
+    assert isinstance(connection._transport, protocol.Secured)
     tls: weakref.ref[ssl.SSLObject] = weakref.ref(connection._transport._tls)
     del connection
     gc.disable()

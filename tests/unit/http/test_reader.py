@@ -7,7 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.http.reader import BODY_BYTES, HEAD_BYTES, INTERIM_RESPONSES, READ_BYTES, MalformedError, Reader
+from relay.http.connections.response_parser import (
+    BODY_BYTES,
+    HEAD_BYTES,
+    INTERIM_RESPONSES,
+    READ_BYTES,
+    MalformedError,
+    Reader,
+)
 from relay.model.delivery import Answer
 
 ANSWERS = [

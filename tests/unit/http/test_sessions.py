@@ -11,8 +11,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from relay.http import sessions
-from relay.http.sender import Sender
+from relay.http.senders.sender import Sender
+from relay.http.tls import sessions
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, Connection, Receiver, receiving

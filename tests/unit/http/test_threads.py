@@ -5,8 +5,8 @@ import threading
 
 import pytest
 
-from relay.http import threads
-from relay.http.threads import Threads
+from relay.http.resources import threads
+from relay.http.resources.threads import Threads
 
 
 def test_calls_in_a_row_share_threads() -> None:

@@ -3,7 +3,7 @@
 import math
 
 from relay.model.destination import Destination
-from relay.operator.direct import unstored_job
+from relay.operator.direct_delivery import unstored_job
 from relay.pipeline.queue import DestinationQueue
 
 

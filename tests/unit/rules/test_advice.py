@@ -3,8 +3,8 @@
 import pytest
 
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
-from relay.rules.advice import advice
-from relay.rules.classify import classify
+from relay.rules.diagnosis.ping_advice import advice
+from relay.rules.outcomes.classify import classify
 
 
 def advised(result: Result) -> str:

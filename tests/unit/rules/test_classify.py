@@ -17,7 +17,7 @@ from relay.model.delivery import (
     Refused,
     Unauthorized,
 )
-from relay.rules.classify import classify, requested_wait_s, retry_after_s
+from relay.rules.outcomes.classify import classify, requested_wait_s, retry_after_s
 
 NOW = datetime(2026, 3, 1, 12, 0, 0, tzinfo=UTC).timestamp()
 NONE: frozenset[int] = frozenset()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.rules.condition import Condition, obstacle, summarise
+from relay.rules.diagnosis.destination_condition import Condition, obstacle, summarise
 
 NOW_S = 1_000.0
 ERROR = {"at": 990.0, "class": "status", "detail": "503 Service Unavailable", "trace_id": None}

@@ -7,8 +7,8 @@ import pytest
 
 from relay.model.destination import Destination
 from relay.model.discard import LaneJob
-from relay.rules.discard import lane_discards
-from relay.rules.topics import matches
+from relay.rules.matching.discard import lane_discards
+from relay.rules.matching.topics import matches
 
 SHOP = Destination("shop", "", latest_only=("price", "stock.*"))
 PRICE = LaneJob(0, "e", "price", waits=True, due=True, revived=False, keeps_turn=False, expires_in_s=math.inf, age_s=1)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.rules.egress import canonical_host, host_fault, is_address, refusal
+from relay.rules.access.egress import canonical_host, host_fault, is_address, refusal
 
 EVERYTHING = ("0.0.0.0/0", "::/0")
 NEVER_IPV4 = [

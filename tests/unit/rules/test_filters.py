@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from relay.rules.filter_syntax import JUNCTIONS, OPERATORS, FilterError, parse_filter
-from relay.rules.filters import evaluate, rejects
+from relay.rules.matching.filter_syntax import JUNCTIONS, OPERATORS, FilterError, parse_filter
+from relay.rules.matching.filters import evaluate, rejects
 
 ORDER = b"""
 {"total": 19.99, "price": "120.50", "id": 9007199254740993, "currency": "EUR", "paid": true, "count": 1,

@@ -7,7 +7,7 @@ import pytest
 
 from relay.model.destination import Destination, OAuth2, PrivateKey, Signature
 from relay.model.fleet import Disagreement, Fingerprint
-from relay.rules.fingerprints import disagreement, fingerprints_of, target
+from relay.rules.diagnosis.fingerprints import disagreement, fingerprints_of, target
 
 SHOP = Destination("shop", "https://shop.example/hook", secrets=(b"old", b"new"))
 

@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from relay.model.delivery import Answer, ErrorClass, Fault
-from relay.rules.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, Signal, signal
-from relay.rules.shares import NO_SHARE, Share
+from relay.rules.flow.fleet_rate_limit import NO_SHARE, Share
+from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, Signal, signal
 
 
 def take(flow: FlowControl, jobs: int, now_s: float, *, retry: bool = False) -> None:

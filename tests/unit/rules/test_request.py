@@ -14,7 +14,7 @@ from standardwebhooks.webhooks import Webhook
 from relay import __version__
 from relay.model.delivery import Job
 from relay.model.destination import Destination, Revealed, Tenancy
-from relay.rules.request import (
+from relay.rules.requests.headers import (
     RESERVED_HEADERS,
     RESERVED_PREFIXES,
     header_fault,
@@ -22,7 +22,7 @@ from relay.rules.request import (
     valid_traceparent,
     valid_tracestate,
 )
-from relay.rules.signing import signature
+from relay.rules.requests.signing import signature
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 JOB = Job(

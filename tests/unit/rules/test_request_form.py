@@ -9,9 +9,9 @@ import pytest
 
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination, RequestForm
-from relay.rules.decide import decide
-from relay.rules.request import headers
-from relay.rules.request_form import PLAIN, PROBE, by_precedence, filled, form_of, with_path
+from relay.rules.outcomes.settlement import decide
+from relay.rules.requests.headers import headers
+from relay.rules.requests.method_and_path import PLAIN, PROBE, by_precedence, filled, form_of, with_path
 from tests.system.docs.wire import JOB
 
 PUT = RequestForm("*", "PUT", "/{entity_id}")

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.model.delivery import Answer
-from relay.rules.response import kept_body
+from relay.rules.outcomes.response_body import kept_body
 
 SECRET = "hunter2-hunter2"
 

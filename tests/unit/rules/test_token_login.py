@@ -4,7 +4,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from relay.errors import ConfigError
-from relay.rules.token_login import Server, allows_strangers, rds_region, servers
+from relay.rules.access.token_login import Server, allows_strangers, rds_region, servers
 
 DEFAULTS = {"host": "", "hostaddr": "", "port": "5432", "user": "root", "sslmode": "prefer"}
 

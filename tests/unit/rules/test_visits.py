@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from relay.rules.visits import Activity, next_visit_in_s, tidy_s
+from relay.rules.databases.visit_schedule import Activity, next_visit_in_s, tidy_s
 
 
 @pytest.mark.parametrize("epoch_s", [0.0, 59.9, 1_800_000_000.25])

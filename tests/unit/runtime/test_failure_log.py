@@ -6,7 +6,7 @@ import logging
 import pytest
 
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
-from relay.operator.direct import unstored_job
+from relay.operator.direct_delivery import unstored_job
 from relay.runtime.failure_log import FailureLog
 from tests.support.logged import records
 

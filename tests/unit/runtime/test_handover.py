@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from relay.config import load
-from relay.http.wake import AT_ONCE
+from relay.http.senders.wake import AT_ONCE
 from relay.runtime.handover import Handover
 from tests.support.receiver import Receiver, receiving, status
 

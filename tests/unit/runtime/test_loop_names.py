@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 
 from relay.config import load
-from relay.http.endpoint_sender import EndpointSender
-from relay.http.sender import Sender
+from relay.http.senders.endpoint_sender import EndpointSender
+from relay.http.senders.sender import Sender
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.runtime.outbox.outbox import Outbox, outbox_pool

@@ -1,4 +1,4 @@
--- Writes what the attempts of a settle say about their endpoints; see relay/rules/endpoint_attempt.py. A healthy endpoint
+-- Writes what the attempts of a settle say about their endpoints; see relay/rules/outcomes/endpoint_attempt.py. A healthy endpoint
 -- is only read. Triggers write the events. Returns one row with the seconds until the next probe among these, if any.
 --
 -- After `failures_to_probe` failures in a row, or a Retry-After, an endpoint is probing until it answers. Its next probe

@@ -1,7 +1,7 @@
 -- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
 -- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
 --
--- `knows` is whether that replica has read this one's row; see relay/rules/shares.py. `held` has the end of each wait
+-- `knows` is whether that replica has read this one's row; see relay/rules/flow/fleet_rate_limit.py. `held` has the end of each wait
 -- that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in seconds since the
 -- epoch. `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
 -- 15 s after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they began.

@@ -22,7 +22,7 @@ expired AS MATERIALIZED (
     -- Only the name of the replica, without the number of its statement.
     SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by,
            j.attempts > coalesce(j.max_attempts, p.max_attempts) AS spent,
-           -- As in relay/rules/decide.py.
+           -- As in relay/rules/outcomes/settlement.py.
            CASE WHEN p.destination = 'ep.'
                 THEN EXISTS (SELECT FROM outbox.endpoint o WHERE o.name = j.destination AND o.on_dead = 'block')
                 ELSE p.blocks END

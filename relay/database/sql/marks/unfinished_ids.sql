@@ -1,5 +1,5 @@
 -- The `limit` lowest ids of all unfinished jobs: the full pass from which unfinished.sql continues. It reads the whole
--- backlog, so it runs rarely; see relay/rules/marks.py.
+-- backlog, so it runs rarely; see relay/rules/scans/marks.py.
 --
 -- locks   none.
 -- index   job_due, job_running and job_lane, each in full, with their dead entries. Without IS TRUE a planner may look

@@ -1,6 +1,6 @@
 -- Scans `width` jobs in the lanes of one destination, from a position on. Returns the scanned jobs of those lanes in
 -- which a job is older than `max_age_s`, or is followed by one of the same topic that `latest_only` lists. That only
--- narrows the search: relay/rules/discard.py decides. The columns are those of look_ahead.sql.
+-- narrows the search: relay/rules/matching/discard.py decides. The columns are those of look_ahead.sql.
 --
 -- If the scan was full, its last job is returned too, with `more`. The next scan begins with that job, so that it sees
 -- the job together with the one behind it.

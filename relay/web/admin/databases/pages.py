@@ -11,8 +11,8 @@ from starlette.routing import Route
 
 from relay.model.destination import Role
 from relay.model.finding import OF_REPLICAS
-from relay.operator.registry import no_such_destination
-from relay.operator.status import Forecast
+from relay.operator.destinations.registry import no_such_destination
+from relay.operator.status.snapshot import Forecast
 from relay.text.counts import counted
 from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse

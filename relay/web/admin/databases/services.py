@@ -13,9 +13,9 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import compare
 from relay.errors import DatabaseUnavailableError, SchemaError
 from relay.operator.databases import Directory
-from relay.operator.fan_out import Duplicate, FanOut, Missed, Outcome
 from relay.operator.findings.of_databases import copies
-from relay.operator.pools import Pools
+from relay.operator.several.fan_out import Duplicate, FanOut, Missed, Outcome
+from relay.operator.several.pools import Pools
 from relay.text.commands import on_database
 from relay.web.admin.database_paths import PARAMETER, in_database
 from relay.web.admin.database_summary import DatabaseList, DatabaseSummary, listed, of_outcome, of_sleeping, summary

@@ -11,7 +11,7 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, UNAVAILABLE
 from relay.errors import RelayError
 from relay.operator.databases import Directory
-from relay.operator.fan_out import FanOut, Outcome
+from relay.operator.several.fan_out import FanOut, Outcome
 from relay.telemetry import event
 from relay.web.admin.database_summary import DatabaseSummary, of_outcome, troubled_first, unavailable
 

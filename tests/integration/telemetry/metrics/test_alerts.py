@@ -18,7 +18,7 @@ import pytest
 import yaml
 from aiohttp import web as http
 
-from relay.rules.census import outage
+from relay.rules.diagnosis.endpoint_counts import outage
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
 from tests.conftest import Connection
@@ -27,7 +27,7 @@ from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.support.pages import ROOT, inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.replica import Installation
-from tests.unit.rules.test_census import NOTHING
+from tests.unit.rules.test_endpoint_counts import NOTHING
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"

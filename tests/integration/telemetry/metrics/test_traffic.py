@@ -8,8 +8,8 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
-from relay.operator.status import status
-from relay.operator.traffic import percentile, traffic
+from relay.operator.status.snapshot import status
+from relay.operator.status.traffic import percentile, traffic
 from relay.telemetry.tally import ATTEMPT_S, Tally
 from tests.conftest import Connection
 from tests.integration.database.plan import Planner, indexes, scanned

@@ -12,7 +12,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from relay.model.delivery import Answer, Job, Settlement
 from relay.model.destination import Destination, RequestForm
 from relay.pipeline.deliver import Deliverer, Send
-from relay.rules.request import valid_traceparent
+from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
 from tests.conftest import Connection
 from tests.integration.telemetry.metrics.scrape import Web

@@ -9,7 +9,7 @@ from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.model.finding import finding
 from relay.model.sleep import Rest, Sighting
-from relay.operator.pools import Pools
+from relay.operator.several.pools import Pools
 from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Gauge
 from relay.web.admin.openapi import document

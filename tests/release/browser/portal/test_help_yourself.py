@@ -10,7 +10,7 @@ from aiohttp import web
 from playwright.async_api import expect
 from standardwebhooks import Webhook
 
-from relay.operator.portal import PortalSessions
+from relay.operator.endpoints.portal_links import PortalSessions
 from tests.integration.portal.customers import KEYS, policy
 from tests.integration.tenants.conftest import added, rows
 from tests.release.browser.portal.conftest import enter, tab

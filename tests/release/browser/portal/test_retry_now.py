@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.async_api import expect
 
-from relay.operator.portal import PortalSessions
+from relay.operator.endpoints.portal_links import PortalSessions
 from tests.integration.portal.customers import KEYS, policy
 from tests.integration.tenants.conftest import added
 from tests.release.browser.portal.conftest import enter, tab

@@ -1,0 +1,177 @@
+"""The one place where a request gets what the setting `auth` asks for, before it is serialised.
+
+| `auth`        | the credential comes from          | the request gets                             |
+|---------------|------------------------------------|----------------------------------------------|
+| bearer, basic | the configuration                  | Authorization                                |
+| oauth2        | `relay.http.auth.oauth2`                | Authorization with a bearer token            |
+| google, azure | `relay.http.auth.cloud_identities`            | Authorization with a bearer token            |
+| aws           | `relay.http.auth.cloud_identities`            | a signature of method, URL, headers and body |
+"""
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable, Iterable
+from typing import NamedTuple, Protocol
+
+from relay.http.auth.cloud_identities import IdentityProvider, Vendors
+from relay.http.auth.oauth2 import OAuth2Provider
+from relay.http.auth.renewal import Provider, Renewal
+from relay.http.httpx_transport import ClientTransport
+from relay.http.resources.cpu_wait import Wait
+from relay.identity.aws import Signer
+from relay.model.delivery import Answer, Fault, Result
+from relay.model.destination import AwsIdentity, Destination, FixedAuth, Identity, OAuth2
+from relay.rules.outcomes.redact import CREDENTIAL_LENGTH
+from relay.rules.requests.aws_signing import canonical_target, signed_headers
+
+Headers = list[tuple[str, str]]
+#: Serialises the request with this path and query and these headers, and sends it.
+Post = Callable[[str, Headers], Awaitable[Result]]
+
+_EMPTY = ("Authorization", "")
+
+
+class Request(NamedTuple):
+    """A request as it is going to be sent. `origin` has the host as Host does, and `target` is the path and query."""
+
+    method: str
+    origin: str
+    target: str
+    headers: Headers
+    body: bytes
+
+
+class Authenticator(Protocol):
+    """One kind of authentication."""
+
+    def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
+        """Authenticate the request and `post` it. Without a credential by `until_s`, return a fault."""
+
+
+class Authenticators:
+    """The credentials of one sender. `transport` returns the connections on which a destination fetches its tokens."""
+
+    def __init__(self, transport: Callable[[Destination], ClientTransport]) -> None:
+        self._transport = transport
+        self._vendors = Vendors()
+        self._renewals: dict[object, Renewal[str | Signer]] = {}
+
+    @functools.cached_property
+    def _stopping(self) -> asyncio.Future[None]:
+        return asyncio.get_running_loop().create_future()
+
+    def of(self, destination: Destination) -> Authenticator | None:
+        """Return None if the destination has no `auth`. Raises OSError if its TLS files cannot be used."""
+        auth = destination.auth
+        if auth is None:
+            return None
+        if isinstance(auth, FixedAuth):
+            return _Fixed(auth)
+        return _Renewed(self._renewal(destination, auth), auth)
+
+    async def fault(self, destination: Destination, identity: Identity) -> Fault | None:
+        """Ask for the credential of the destination's identity, as a delivery would; return why there is none."""
+        until_s = asyncio.get_running_loop().time() + destination.deadline_s
+        found = await self._renewal(destination, identity).next(until_s, Wait(destination))
+        return found if isinstance(found, Fault) else None
+
+    def configure(self, destinations: Iterable[Destination]) -> None:
+        """Keep the credentials of these destinations, and forget all others."""
+        used = set(map(_client, destinations))
+        for client in self._renewals.keys() - used:
+            self._renewals.pop(client).provider.close()
+        self._vendors.keep(each for each in used if isinstance(each, Identity))
+
+    def stop(self) -> None:
+        """End the requests that wait for a credential, now or later, with UnsentError."""
+        if not self._stopping.done():
+            self._stopping.set_result(None)
+
+    def _renewal(self, destination: Destination, auth: OAuth2 | Identity) -> Renewal[str | Signer]:
+        client = _client(destination)
+        if client not in self._renewals:
+            provider: Provider[str | Signer]
+            if isinstance(auth, OAuth2):
+                provider = OAuth2Provider(auth, self._transport(destination))
+            else:
+                provider = IdentityProvider(auth, self._vendors)
+            self._renewals[client] = Renewal(provider, self._stopping)
+        return self._renewals[client]
+
+
+class _Fixed:
+    def __init__(self, auth: FixedAuth) -> None:
+        self._added = {"Authorization": f"{auth.scheme} {auth.credential}"}
+
+    def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
+        del until_s, wait
+        return post(request.target, _with(request.headers, self._added))
+
+
+class _Renewed:
+    """Sends once, and once more with a new credential if the receiver refuses the first.
+
+    With OAuth 2.0, provider and receiver share the deadline. After a wait for a cloud's credential, the receiver still
+    gets its whole deadline, as far as the job's lease allows, since the first one also has to import a library.
+    """
+
+    def __init__(self, renewal: Renewal[str | Signer], auth: OAuth2 | Identity) -> None:
+        self._renewal = renewal
+        self._shares_deadline = isinstance(auth, OAuth2)
+        self._service = auth.service if isinstance(auth, AwsIdentity) else ""
+
+    async def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Result:
+        withheld: tuple[str, ...] = ()
+        is_repeat = False
+        while True:
+            credential = self._renewal.valid() or await self._next(until_s, wait)
+            if isinstance(credential, Fault):
+                return credential
+            target, added = self._proof(credential, request)
+            result = await post(target, _with(request.headers, added))
+            if isinstance(result, Fault):
+                return result
+            withheld += _secrets(added)
+            if not self._renewal.refuse(credential, result.status, is_repeat=is_repeat):
+                return Answer(result.status, result.headers, result.body, withheld)
+            is_repeat = True
+
+    async def _next(self, until_s: float, wait: Wait) -> str | Signer | Fault:
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        found = await self._renewal.next(until_s, wait)
+        if not self._shares_deadline and not isinstance(found, Fault):
+            # The other half is left for the wait for a handshake.
+            wait.add(max(0.0, min(loop.time() - began_s, wait.left_s / 2)))
+        return found
+
+    def _proof(self, credential: str | Signer, request: Request) -> tuple[str, dict[str, str]]:
+        """Return the target to send, and the headers that prove that the sender has the credential."""
+        if isinstance(credential, str):
+            return request.target, {"Authorization": f"Bearer {credential}"}
+        target = canonical_target(request.target, self._service)
+        signed = signed_headers(request.headers)
+        return target, credential.sign(request.method, request.origin + target, signed, request.body)
+
+
+def _with(headers: Headers, added: dict[str, str]) -> Headers:
+    """The destination's empty Authorization has kept a row's header of that name out."""
+    return [*(each for each in headers if each != _EMPTY), *added.items()]
+
+
+def _secrets(added: dict[str, str]) -> tuple[str, ...]:
+    """Return what no stored response may contain. AWS itself repeats the session token when it refuses a signature."""
+    scheme, _, rest = added["Authorization"].partition(" ")
+    if scheme != "Bearer":
+        return rest.rpartition("Signature=")[2], added.get("X-Amz-Security-Token", "")
+    # A receiver may show a JWT in its parts, of which the signature is the secret one.
+    last = rest.rpartition(".")[2]
+    return (rest, last) if len(last) >= CREDENTIAL_LENGTH else (rest,)
+
+
+def _client(destination: Destination) -> object:
+    """Return what destinations that share a credential have in common."""
+    if not isinstance(destination.auth, OAuth2):
+        return destination.auth
+    timeouts_s = destination.deadline_s, destination.connect_timeout_s
+    return destination.auth, destination.tls, destination.proxy, destination.egress, timeouts_s

@@ -1,0 +1,133 @@
+"""Asks the vendors' libraries for the credentials of cloud identities, in threads that nothing else uses."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from relay.errors import ShortageError
+from relay.http.auth.renewal import Issued
+from relay.http.resources.threads import Threads
+from relay.identity.aws import Aws, Signer
+from relay.identity.azure import Azure
+from relay.identity.errors import IdentityError
+from relay.identity.google import Google
+from relay.model.destination import AwsIdentity, AzureIdentity, Cloud, GoogleIdentity, Identity
+
+#: How many calls to one cloud run at a time. Each cloud has its own, so one that hangs delays no other.
+MOST_THREADS = 16
+#: A call cannot be cancelled. After this time it is left behind, and the next one starts afresh.
+ABANDONED_S = 60.0
+#: How many calls for one identity may hang at a time. There is no further one until one of them ends.
+MOST_ABANDONED = 3
+# A credential is not used in its last seconds, at most a tenth of its lifetime, so that it does not expire on the way.
+_MARGIN_S = 30.0
+
+_LACKING: dict[Cloud, str] = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
+
+_Fetched = Issued[str | Signer] | str
+# What builds a vendor's object, and its arguments.
+_Principal = tuple[Callable[..., Any], tuple[str | None, ...]]
+
+
+class Vendors:
+    """The vendors' objects and threads. Identities that differ only in service or scope share an object."""
+
+    def __init__(self) -> None:
+        self._threads = Threads("identity")
+        self._places = {cloud: asyncio.Semaphore(MOST_THREADS) for cloud in _LACKING}
+        self._objects: dict[_Principal, Any] = {}
+
+    async def start(self, identity: Identity) -> asyncio.Future[_Fetched]:
+        """Start a call as soon as the cloud has a free thread; return its outcome to come. Raises ShortageError."""
+        loop, places = asyncio.get_running_loop(), self._places[identity.cloud]
+        await places.acquire()
+        build, arguments = principal = _principal(identity)
+        if principal not in self._objects:
+            self._objects[principal] = build(*arguments)
+        vendor, outcome = self._objects[principal], loop.create_future()
+
+        def finish(fetched: _Fetched) -> None:
+            places.release()
+            outcome.set_result(fetched)
+
+        def call() -> None:
+            fetched = _fetch(vendor, identity)
+            with contextlib.suppress(RuntimeError):  # the event loop has been closed
+                loop.call_soon_threadsafe(finish, fetched)
+
+        try:
+            self._threads.start(call)
+        except RuntimeError as error:
+            places.release()
+            raise ShortageError("threads") from error
+        return outcome
+
+    def forget(self, identity: Identity) -> None:
+        """Let the next call for `identity` have a new object, since a call that hangs holds the lock of this one."""
+        self._objects.pop(_principal(identity), None)
+
+    def keep(self, identities: Iterable[Identity]) -> None:
+        """Forget the credentials of all other identities."""
+        used = set(map(_principal, identities))
+        self._objects = {principal: each for principal, each in self._objects.items() if principal in used}
+
+
+class IdentityProvider:
+    """The `Provider` of a cloud identity. It issues a `Signer` for AWS, and otherwise a bearer token."""
+
+    waited_s = 0.0  # its connections are the library's, which do not wait in the replica's line
+
+    def __init__(self, identity: Identity, vendors: Vendors) -> None:
+        self.lacking = _LACKING[identity.cloud]
+        self._identity = identity
+        self._vendors = vendors
+        self._abandoned: list[asyncio.Future[_Fetched]] = []
+
+    async def fetch(self) -> _Fetched:
+        """Return a new credential, or why there is none. Raises ShortageError."""
+        self._abandoned = [each for each in self._abandoned if not each.done()]
+        if len(self._abandoned) >= MOST_ABANDONED:
+            return f"{MOST_ABANDONED} requests for them have not ended: repair their source, and restart the replica"
+        outcome = await self._vendors.start(self._identity)
+        await asyncio.wait([outcome], timeout=ABANDONED_S)
+        if outcome.done():
+            return outcome.result()
+        self._abandoned.append(outcome)
+        self._vendors.forget(self._identity)
+        return f"no response within {ABANDONED_S:g} s"
+
+    def close(self) -> None:
+        """It has no connections of the replica."""
+
+
+def _principal(identity: Identity) -> _Principal:
+    match identity:
+        case AwsIdentity():
+            return Aws, (identity.region, identity.role_arn)
+        case GoogleIdentity():
+            return Google, ()
+        case AzureIdentity():
+            return Azure, (identity.client_id,)
+
+
+def _fetch(vendor: Any, identity: Identity) -> _Fetched:
+    """Blocks, and does not raise."""
+    try:
+        if isinstance(identity, AwsIdentity):
+            signer = vendor.signer(identity.service)
+            # AWS answers 403 to a missing permission too, and botocore would return the same credentials.
+            return Issued(signer, _usable_s(signer.lifetime_s))
+        if isinstance(identity, GoogleIdentity):
+            token = vendor.id_token(identity.audience)
+        else:
+            token = vendor.token(identity.scope)
+        return Issued(token.value, _usable_s(token.lifetime_s), (401,))
+    except IdentityError as error:
+        return str(error)
+    except BaseException as error:  # noqa: BLE001 - requests wait for an outcome; the error's text may quote a token
+        return f"{type(error).__name__} in the vendor's library"
+
+
+def _usable_s(lifetime_s: float) -> float:
+    return lifetime_s - min(_MARGIN_S, lifetime_s / 10)

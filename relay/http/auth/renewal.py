@@ -1,0 +1,132 @@
+"""Keeps a credential that expires: renews it ahead of time, once for all requests that use it."""
+
+import asyncio
+import math
+from dataclasses import dataclass, field
+from typing import Any, Generic, Protocol, TypeVar
+
+from relay.errors import ShortageError, UnsentError
+from relay.http.resources.cpu_wait import Wait
+from relay.model.delivery import ErrorClass, Fault
+from relay.rules.access.token_refusals import Refusals
+
+RENEWED_AT = 0.8  # share of a credential's lifetime after which the next one is fetched
+RETRY_S = 5.0  # pause before another try to renew a credential that is still valid
+# A receiver may refuse every credential; then a refusal leads to a new one only after at least this time.
+REFUSED_S = 10.0
+# A credential without a lifetime is renewed at this age, since a receiver may refuse an expired one with any status.
+UNKNOWN_RENEWED_S = 3_600.0
+
+_T = TypeVar("_T")
+_T_co = TypeVar("_T_co", covariant=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Issued(Generic[_T_co]):
+    """A credential that lasts `lifetime_s` from when it was asked for. The receiver's `refusals` call for a new one."""
+
+    credential: _T_co = field(repr=False)
+    lifetime_s: float
+    refusals: tuple[int, ...] = ()
+
+
+class Provider(Protocol[_T_co]):
+    """Where a credential comes from."""
+
+    @property
+    def lacking(self) -> str:
+        """The start of a fault's detail, such as `no access token from HOST`."""
+
+    @property
+    def waited_s(self) -> float:
+        """For how long its requests have waited for the replica's CPU until now."""
+
+    async def fetch(self) -> Issued[_T_co] | str:
+        """Return a new credential, or why there is none, without any secret. Raises ShortageError or UnsentError."""
+
+    def close(self) -> None:
+        """Give up its connections, once a fetch that is open has ended."""
+
+
+class Renewal(Generic[_T]):
+    """The credential of one provider. Only one fetch is open at a time. `stopping` is done when the replica stops."""
+
+    def __init__(self, provider: Provider[_T], stopping: asyncio.Future[None]) -> None:
+        self.provider = provider
+        self._stopping = stopping
+        self._loop = asyncio.get_running_loop()
+        self._fetching: asyncio.Task[_T | Fault | ShortageError | UnsentError] | None = None
+        self._issued: Issued[_T] | None = None
+        self._expires_s = self._renew_s = -math.inf
+        self._refusals = Refusals(REFUSED_S)
+
+    def valid(self) -> _T | None:
+        """Return the credential if there is a valid one, and begin to fetch the next one if that is due."""
+        now_s = self._loop.time()
+        if now_s >= min(self._renew_s, self._expires_s):
+            self._fetch_once()
+        return self._issued.credential if self._issued is not None and now_s < self._expires_s else None
+
+    async def next(self, until_s: float, wait: Wait) -> _T | Fault:
+        """Wait for a new credential until the loop's clock reaches `until_s`.
+
+        The time for which the fetch waits for the replica's CPU is added to `wait`, and so to `until_s`. Raises
+        ShortageError if this process lacks a resource to ask for it, and UnsentError if the replica stops.
+        """
+        fetching = self._fetch_once()
+        either: list[asyncio.Future[Any]] = [fetching, self._stopping]
+        while not fetching.done():
+            if self._stopping.done():
+                raise UnsentError
+            if (left_s := until_s + wait.spent_s - self._loop.time()) <= 0:
+                return self._fault("no response before the deadline")
+            before_s = self.provider.waited_s
+            await asyncio.wait(either, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
+            wait.add(self.provider.waited_s - before_s)
+            wait.raise_if_over()
+        fetched = fetching.result()
+        if isinstance(fetched, ShortageError):
+            raise ShortageError(fetched.resource)
+        if isinstance(fetched, UnsentError):
+            raise UnsentError
+        return fetched
+
+    def refuse(self, credential: _T, status: int, *, is_repeat: bool) -> bool:
+        """Take note that the receiver answered `status` to `credential`; return whether another one is worth a try.
+
+        With `is_repeat`, it has just refused the same request with an earlier credential.
+        """
+        if self._issued is None or status not in self._issued.refusals:
+            return False
+        if is_repeat:
+            self._refusals.in_vain()
+            return False
+        if credential == self._issued.credential and self._expires_s > -math.inf:
+            if not self._refusals.replace(self._loop.time()):
+                return False
+            self._expires_s = -math.inf
+        return True
+
+    def _fetch_once(self) -> asyncio.Task[_T | Fault | ShortageError | UnsentError]:
+        self._fetching = self._fetching or self._loop.create_task(self._fetch())
+        return self._fetching
+
+    async def _fetch(self) -> _T | Fault | ShortageError | UnsentError:
+        began_s = self._loop.time()
+        try:
+            found = await self.provider.fetch()
+        except (ShortageError, UnsentError) as ours:
+            # It is returned, since nobody awaits the renewal of a credential that is still valid.
+            self._renew_s = began_s + RETRY_S
+            return ours
+        finally:
+            self._fetching = None
+        if isinstance(found, str):
+            self._renew_s = began_s + RETRY_S
+            return self._fault(found)
+        self._issued, self._expires_s = found, began_s + found.lifetime_s
+        self._renew_s = began_s + (RENEWED_AT * found.lifetime_s if found.lifetime_s < math.inf else UNKNOWN_RENEWED_S)
+        return found.credential
+
+    def _fault(self, why: str) -> Fault:
+        return Fault(ErrorClass.TOKEN, f"{self.provider.lacking}: {why}")

@@ -1,0 +1,1 @@
+"""Opens connections, keeps them for reuse, and reads responses from them."""

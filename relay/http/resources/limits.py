@@ -1,0 +1,57 @@
+"""Reads this process's limits of files and memory, from which its connection budget follows."""
+
+import contextlib
+import os
+import resource
+from collections.abc import Iterator
+from pathlib import Path, PurePosixPath
+
+from relay.rules.flow.connection_budget import ConnectionBudget, connection_budget
+
+
+def obtain_budget(setting: int | None, *, pool_size: int, endpoints: bool = False) -> ConnectionBudget:
+    """Raise the soft limit of open files as far as the budget needs and the system allows; return the budget."""
+    memory = memory_bytes()
+    wanted = connection_budget(setting, files=None, memory_bytes=memory, pool_size=pool_size)
+    files = _raise_files(wanted.files_wanted)
+    return connection_budget(setting, files=files, memory_bytes=memory, pool_size=pool_size, endpoints=endpoints)
+
+
+def _raise_files(wanted: int) -> int | None:
+    """Return the soft limit afterwards; None if there is none."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft == resource.RLIM_INFINITY:
+        return None
+    files = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+    while files > soft:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
+        except (ValueError, OSError):  # the kernel may have a maximum below the hard limit
+            files //= 2
+        else:
+            return files
+    return soft
+
+
+def memory_bytes(root: Path = Path("/")) -> int:
+    """Return the machine's memory, or the lowest limit of this process's control group and those above it."""
+    limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
+    for file in _limit_files(root):
+        with contextlib.suppress(OSError, ValueError):  # there is no such file, or it says "max"
+            limits.append(int(file.read_text()))
+    return min(limits)
+
+
+def _limit_files(root: Path) -> Iterator[Path]:
+    """Yield where a limit may stand, by cgroups(7). A container may have its own group mounted as the top one."""
+    try:
+        lines = (root / "proc/self/cgroup").read_text(errors="surrogateescape").splitlines()
+    except OSError:
+        return
+    for line in lines:
+        controllers, _, path = line.partition(":")[2].partition(":")
+        if controllers and "memory" not in controllers.split(","):
+            continue
+        group, name = PurePosixPath(path.lstrip("/")), "memory.limit_in_bytes" if controllers else "memory.max"
+        for folder in (group, *group.parents):
+            yield root / "sys/fs/cgroup" / controllers / folder / name

@@ -1,0 +1,1 @@
+"""What the other rooms send with: to a destination, to endpoints, or a wake request to a replica."""

@@ -1,0 +1,79 @@
+"""Sends the wake request to a replica."""
+
+import asyncio
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from relay import __version__
+from relay.errors import ShortageError
+from relay.http.senders.sender import Sender
+from relay.model.delivery import Answer, Fault
+from relay.model.destination import Destination
+from relay.model.wake import OWN_HEADER, UNKNOWN, WakeAddress
+
+#: How many requests a client may have open.
+AT_ONCE = 16
+# For all tries of a request together.
+_DEADLINE_S = 2.0
+# A load balancer that has not yet learnt of a stop may choose the stopping replica several times in a row.
+_TRIES, _PAUSE_S = 10, 0.05
+_WORTH_A_RETRY = {HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE}
+_MEANINGS: dict[int, str] = {
+    HTTPStatus.UNAUTHORIZED: "the replica has another web.wake_token",
+    HTTPStatus.NOT_FOUND: "this is not the web.port of a replica with web.wake_token",
+    HTTPStatus.SERVICE_UNAVAILABLE: "no replica is running, or all are stopping",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Unwoken:
+    """Why no replica has accepted a request. With `is_unknown`, only the name of the database was wrong."""
+
+    why: str
+    is_unknown: bool = False
+
+
+class WakeClient:
+    """Follows no redirect and uses no proxy, since either would get the token. Close it in its event loop."""
+
+    def __init__(self, address: WakeAddress) -> None:
+        self._url = address.url
+        self._headers = [
+            ("Authorization", f"Bearer {address.token}"),
+            ("User-Agent", f"outbox-relay/{__version__}"),
+            (OWN_HEADER, "1"),
+        ]
+        self._sender = Sender(AT_ONCE)
+
+    async def wake(self, name: str) -> Unwoken | None:
+        """Asks a replica to look at a database; a single one has the name "". Takes at most 2 s, and raises nothing."""
+        try:
+            async with asyncio.timeout(_DEADLINE_S):
+                result = await self._send(Destination("wake", f"{self._url}/wake/{name}".removesuffix("/")))
+        except TimeoutError:
+            return Unwoken(f"{self._url} did not accept the request within {_DEADLINE_S:g} s")
+        except ShortageError as lack:
+            return Unwoken(str(lack))
+        if isinstance(result, Fault):
+            return Unwoken(f"{self._url}: {result.detail}")
+        return None if result.status == HTTPStatus.ACCEPTED else self._refused(result)
+
+    def close(self) -> None:
+        """Closes its connections."""
+        self._sender.configure([])
+
+    async def _send(self, destination: Destination) -> Answer | Fault:
+        for _ in range(_TRIES - 1):
+            result = await self._sender.send(destination, self._headers, b"")
+            if isinstance(result, Answer) and result.status not in _WORTH_A_RETRY:
+                return result
+            await asyncio.sleep(_PAUSE_S)
+            # Only a new connection can lead to another replica.
+            self._sender.pool.close_idle()
+        return await self._sender.send(destination, self._headers, b"")
+
+    def _refused(self, answer: Answer) -> Unwoken:
+        """Quotes nothing of the answer, which may repeat the token."""
+        is_unknown = answer.status == HTTPStatus.NOT_FOUND and answer.body.startswith(UNKNOWN.encode())
+        meaning = "the replica has no such database" if is_unknown else _MEANINGS.get(answer.status, "expected 202")
+        return Unwoken(f"{self._url} answered {answer.status}: {meaning}", is_unknown)

@@ -1,0 +1,1 @@
+"""TLS on a connection: the protocol, the scheduling of handshakes, and sessions to resume."""

@@ -1,0 +1,182 @@
+"""Changes the selected jobs in small transactions."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple, TypedDict
+
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
+from relay.database.store import lanes
+from relay.database.store.bisect import Apply, bisect
+from relay.database.store.rows import as_jsonb
+from relay.errors import StoppedError
+from relay.operator.jobs.selection import IndexPosition, Selection, Walk
+from relay.rules.operations.report import Report, explain
+from relay.rules.operations.summary import JobSummary
+
+_BATCH = 100
+
+
+class How(TypedDict, total=False):
+    """How jobs are changed: for which reason, and at most how many a second. A dry run only counts them."""
+
+    why: str | None
+    rate_per_s: float | None
+    dry_run: bool
+
+
+class Changed(NamedTuple):
+    """A job that a statement changed; `marked` jobs are sent with `Relay-Redrive: true`."""
+
+    id: int
+    destination: str | None
+    entity_key: str | None
+    marked: bool
+
+
+class Bulk:
+    """Changes many jobs in small transactions. The audit log names `actor` for each change.
+
+    `report` counts the changes so far, even if a later one fails. After `stop` is set, the current transaction ends and
+    StoppedError is raised. `max_ages_s` has the `max_age_s` of the destinations that have one.
+    """
+
+    def __init__(self, database: Database, *, actor: str, max_ages_s: Mapping[str, float] | None = None) -> None:
+        self._database = database
+        self._actor = actor
+        self._max_ages_s = as_jsonb(dict(max_ages_s or {}))
+        self.report: Report | None = None
+        self.stop = asyncio.Event()
+
+    async def pin(self, selection: Selection) -> Selection:
+        """Returns the selection with absolute times, none after now, so that it excludes jobs that match later."""
+        [[(now,)]] = await self._database.transact(("now", {}))
+        since, until = selection.bounds(now)
+        return replace(selection, since=since, until=min(until or now, now))
+
+    async def exists(self, destination: str) -> bool:
+        """Whether there is such a job for this destination, registered or not."""
+        async for jobs in self._pages(await self.pin(Selection(destination=destination, limit=1))):
+            if jobs:
+                return True
+        return False
+
+    async def _pages(self, pinned: Selection) -> AsyncIterator[list[JobSummary]]:
+        """The selected jobs, in lists of those that one statement finds."""
+        if pinned.ids:
+            yield (await self._by_id(pinned.ids))[: pinned.limit]
+            return
+        left = pinned.limit
+        for walk in await self._walks(pinned):
+            after: IndexPosition | None = walk.start
+            while after is not None:
+                jobs, after = await self._scan(walk._replace(start=after))
+                yield jobs[:left]
+                if left is not None and (left := max(0, left - len(jobs))) == 0:
+                    return
+
+    async def _walks(self, pinned: Selection) -> Collection[Walk]:
+        """The statements that find the jobs that match the filters, one after the other."""
+        raise NotImplementedError
+
+    async def _scan(self, walk: Walk) -> tuple[list[JobSummary], IndexPosition | None]:
+        """Runs a statement once. Returns the matching jobs, and the position to continue from, if any."""
+        [rows] = await self._database.transact((walk.statement, {**walk.filters, **walk.start._asdict()}))
+        ids, position, after = list[int](), walk.start, None
+        for row in rows:
+            if len(ids) == walk.filters.get("most"):
+                after = position
+                break
+            if row.matches:
+                ids.append(row.id)
+            position = IndexPosition.of(row)
+            after = position if row.more else None
+        jobs = {job.id: job for job in await self._by_id(ids)}
+        return [jobs[job_id] for job_id in ids if job_id in jobs and walk.fits(jobs[job_id])], after
+
+    async def _by_id(self, ids: Sequence[int]) -> list[JobSummary]:
+        """The jobs with these ids, by destination and id."""
+        parameters = {"ids": list(ids), "max_ages_s": self._max_ages_s}
+        [rows] = await self._database.transact(("by_id", parameters)) if ids else [[]]
+        return [row.into(JobSummary) for row in rows]
+
+    async def _change(
+        self,
+        selection: Selection,
+        report: Report,
+        allowed: Callable[[Report, Sequence[JobSummary]], list[JobSummary]],
+        act: Apply[JobSummary, Changed],
+        how: How,
+    ) -> Report:
+        """Changes the selected jobs in batches and counts them in `report`, which it returns.
+
+        `allowed` returns those of some jobs that may be changed, and counts the others as refused. `act` changes one
+        batch in one transaction.
+        """
+        selection.refuse_all_endpoints()
+        self.report, rate_per_s = report, how.get("rate_per_s")
+        # Ten batches a second at a low rate, full batches at a high one.
+        size = _BATCH if rate_per_s is None else max(1, min(_BATCH, round(rate_per_s / 10)))
+        next_s = time.monotonic()
+        redrives = report.verb == "redrive"
+        async for jobs in self._pages(await self.pin(selection)):
+            report.matched += len(jobs)
+            _refuse_missing(report, selection.ids, jobs)
+            some = allowed(report, jobs)
+            for batch in (some[start : start + size] for start in range(0, len(some), size)):
+                if report.dry_run:
+                    changed = [Changed(each.id, each.destination, None, redrives and each.marked) for each in batch]
+                else:
+                    await self._wait(next_s)
+                    next_s = time.monotonic() + len(batch) / rate_per_s if rate_per_s is not None else 0.0
+                    changed = await bisect(batch, act)
+                report.changed += len(changed)
+                report.left += len(batch) - len(changed)
+                expired = {each.id for each in batch if redrives and each.past_expiry}
+                for each in changed:
+                    report.past_expiry += each.id in expired
+                    report.marked += each.marked
+                    if each.destination is not None:
+                        report.destinations[each.destination] = report.destinations.get(each.destination, 0) + 1
+        explain(report)
+        return report
+
+    async def _wait(self, until_s: float) -> None:
+        """Sleeps until `until_s` on the monotonic clock. Raises StoppedError once `stop` is set."""
+        if (left_s := until_s - time.monotonic()) > 0:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self.stop.wait(), left_s)
+        if self.stop.is_set():
+            raise StoppedError("interrupted; the remaining jobs are unchanged, and the same command continues")
+
+
+async def discard_jobs(
+    database: Database, parameters: Parameters, batch: Sequence[JobSummary], *, patient: bool
+) -> list[Changed]:
+    """Discards jobs and advances their lanes. Returns the jobs that it discarded; see discard.sql."""
+    touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
+    async with lanes.locked(database, touched, patient=patient) as transaction:
+        jobs = sorted(batch, key=lambda job: job.id)
+        which = {"ids": [job.id for job in jobs], "destinations": [job.destination for job in jobs]}
+        rows = await transaction.fetch("discard", {**which, **parameters})
+    return [row.into(Changed, marked=False) for row in rows]
+
+
+async def make_due(
+    database: Database, statement: str, parameters: Parameters, batch: Sequence[JobSummary], *, patient: bool
+) -> list[Changed]:
+    """Makes jobs due with `statement`, which locks only their rows, and wakes the replicas. Returns them."""
+    async with database.transaction(patient=patient) as transaction:
+        rows = await transaction.fetch(statement, {"ids": [job.id for job in batch], **parameters})
+        changed = [row.into(Changed) for row in rows]
+        await transaction.fetch("wake", {"destinations": sorted({str(each.destination) for each in changed})})
+    return changed
+
+
+def _refuse_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:
+    missing = sorted(set(ids) - {job.id for job in jobs})
+    report.refused += len(missing)
+    report.reasons += [f"there is no job {job_id}" for job_id in missing]

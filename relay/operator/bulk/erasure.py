@@ -1,0 +1,45 @@
+"""Erases the content of jobs, for example of everything about one person."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Unpack
+
+from relay.database.statements import Parameters
+from relay.database.store import lanes
+from relay.operator.bulk.batches import Bulk, Changed, How
+from relay.operator.jobs.selection import IndexPosition, Selection, Walk, walk_of
+from relay.rules.operations.erase import erasable
+from relay.rules.operations.report import Report
+from relay.rules.operations.summary import JobSummary
+
+# How many rows one statement scans.
+_WIDTH = 10_000
+_REMAINS = (
+    "ids, idempotency keys, topics, times and trace ids remain; "
+    "receivers, logs, backups, and the reasons and filters of earlier operations and replays are not changed"
+)
+
+
+class Erasure(Bulk):
+    """Erases body, headers, entity key and stored responses of jobs: by id, entity key or idempotency key."""
+
+    async def erase(self, selection: Selection, *, discard: bool = False, **how: Unpack[How]) -> Report:
+        """Erases the selected jobs, by id. Refuses undelivered ones, or with `discard` discards them too."""
+        act = partial(self._erase, {"discard": discard, "actor": self._actor, "why": how.get("why")})
+        report = Report("erase", how.get("dry_run", False))
+        await self._change(selection, report, partial(erasable, discard=discard), act, how)
+        if report.changed:
+            report.reasons.append(_REMAINS)
+        return report
+
+    async def _erase(self, parameters: Parameters, batch: Sequence[JobSummary], *, patient: bool) -> list[Changed]:
+        touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
+        jobs = {"ids": [each.id for each in batch], "destinations": [each.destination for each in batch]}
+        async with lanes.locked(self._database, touched, patient=patient) as transaction:
+            erased = [row.into(Changed) for row in await transaction.fetch("erase", {**jobs, **parameters})]
+            await transaction.fetch("erase_attempts", {"ids": [each.id for each in erased]})
+        return erased
+
+    async def _walks(self, pinned: Selection) -> list[Walk]:
+        # Neither key has an index that covers finished jobs, so this reads the whole table.
+        return [walk_of("oldest", pinned, IndexPosition(), lambda _: True, most=_WIDTH, width=_WIDTH)]

@@ -1,0 +1,77 @@
+"""Retries many waiting jobs at once."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Unpack
+
+from relay.database.row import Row
+from relay.model.endpoint import is_endpoint
+from relay.operator.bulk.batches import Bulk, Changed, How, make_due
+from relay.operator.jobs.selection import WIDTH, IndexPosition, Selection, Walk, tenant_walk, walk_of
+from relay.rules.operations.report import Report
+from relay.rules.operations.retry import leave_waiting, retryable, waits_for_retry
+from relay.rules.operations.summary import JobSummary
+
+# How many endpoints one transaction locks.
+_PROBES = 100
+
+
+class Retries(Bulk):
+    """Makes jobs due that wait for a retry: for their own backoff, or for the next probe of their endpoint."""
+
+    async def retry(self, selection: Selection, *, reset_attempts: bool = False, **how: Unpack[How]) -> Report:
+        """Makes the selected jobs due, by destination, priority and the time of their retry; a tenant's by id.
+
+        Each keeps its place in its entity's order, and the attempts that it has used unless `reset_attempts` and it
+        was backing off. The probes come last, so that an endpoint gets one however many batches its jobs fill.
+        """
+        recorded = {"actor": self._actor, "why": how.get("why")}
+        parameters = {"reset_attempts": reset_attempts, **recorded}
+        waiting = Counter[str]()
+
+        async def act(some: Sequence[JobSummary], *, patient: bool) -> list[Changed]:
+            made_due = await make_due(self._database, "retry", parameters, some, patient=patient)
+            waiters = await self._probe_waiters(some)
+            waiting.update(row.destination for row in waiters)
+            return list({*made_due, *(row.into(Changed, marked=False) for row in waiters)})
+
+        report = await self._change(selection, Report("retry", how.get("dry_run", False)), retryable, act, how)
+        names = sorted(waiting)
+        for start in range(0, len(names), _PROBES):
+            probes = {"names": names[start : start + _PROBES], **recorded}
+            [locked] = await self._database.transact(("probes_now", probes))
+            for (name,) in locked:
+                leave_waiting(report, name, waiting[name])
+        return report
+
+    async def _by_id(self, ids: Sequence[int]) -> list[JobSummary]:
+        """The retry of a job that waits only for a probe is that probe."""
+        jobs = await super()._by_id(ids)
+        probes = {row.id: row.probe_at for row in await self._probe_waiters(jobs)}
+        return [replace(job, retry_at=probes.get(job.id, job.retry_at)) for job in jobs]
+
+    async def _probe_waiters(self, jobs: Sequence[JobSummary]) -> list[Row]:
+        ids = [job.id for job in jobs if is_endpoint(job.destination or "")]
+        [rows] = await self._database.transact(("probe_waiters", {"ids": ids})) if ids else [[]]
+        return rows
+
+    async def _walks(self, pinned: Selection) -> list[Walk]:
+        if of_tenant := await tenant_walk(self._database, pinned, waits_for_retry, status="pending"):
+            return [of_tenant]
+        [[(began,)], awaited, ranges] = await self._database.transact(
+            ("now", {}),
+            ("probes_awaited", {"name": pinned.one_destination}),
+            ("retry_ranges", {"destination": pinned.destination}),
+        )
+        due = [
+            walk_of("due", pinned, IndexPosition(0, name), waits_for_retry, destination=name, due="now")
+            for (name,) in awaited
+        ]
+        filters = {**pinned.filters, "error": pinned.error, "width": WIDTH, "began": began}
+        backing_off = [
+            Walk("retries", {**filters, "destination": name, "priority": priority}, fits=waits_for_retry)
+            for name, priority in ranges
+        ]
+        # In the other order, the jobs that have just been made due would be found again.
+        return [*due, *backing_off]

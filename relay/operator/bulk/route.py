@@ -1,0 +1,122 @@
+"""`relay route`: routes unrouted jobs to the destinations that now subscribe to their topics."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from relay.database.connection.pool import Database
+from relay.database.store.bisect import bisect
+from relay.errors import RelayError, StoppedError
+from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.operator.status.backfills import Backfill
+
+# How many rows one statement scans. Each row can become one job for each subscriber of its topic.
+_WIDTH = 100
+
+
+@dataclass(slots=True)
+class Topic:
+    """How many of the unrouted jobs have a topic, and which destinations now subscribe to it."""
+
+    jobs: int
+    destinations: Sequence[str]
+
+
+@dataclass(slots=True)
+class Routed:
+    """The number of unrouted jobs that were routed, or that would be.
+
+    `routed` jobs have subscribers, `unrouted` jobs have none. `destinations` counts the jobs for each destination.
+    `left` jobs have subscribers but stay unrouted, because they or earlier jobs of their entity are locked. `topics`
+    groups all other jobs by topic.
+    """
+
+    dry_run: bool
+    routed: int = 0
+    unrouted: int = 0
+    left: int = 0
+    destinations: dict[str, int] = field(default_factory=dict)
+    topics: dict[str, Topic] = field(default_factory=dict)
+
+    def add(self, topic: str, destinations: Sequence[str]) -> None:
+        """Counts one job that these destinations get. All endpoints count as one, `ep.*`."""
+        destinations = [ALL_ENDPOINTS if is_endpoint(name) else name for name in destinations]
+        self.routed += bool(destinations)
+        self.unrouted += not destinations
+        for name in destinations:
+            self.destinations[name] = self.destinations.get(name, 0) + 1
+        known = self.topics.get(topic)
+        self.topics[topic] = Topic(1 + (known.jobs if known else 0), list(dict.fromkeys(destinations)))
+
+
+class _Unrouted(NamedTuple):
+    """An unrouted job. `subscribers` is None if its topic was not selected.
+
+    Routing discards a job that is `in_catalogue` and has no subscriber, as its INSERT would.
+    """
+
+    id: int
+    topic: str
+    entity_key: str | None
+    subscribers: list[str] | None
+    in_catalogue: bool
+
+
+async def route(
+    database: Database,
+    report: Routed,
+    *,
+    actor: str,
+    topic: str | None = None,
+    why: str | None = None,
+    most: int | None = None,
+    stop: asyncio.Event | None = None,
+) -> None:
+    """Routes unrouted jobs in the order of their ids. `topic` is a topic or a pattern, as in a subscription.
+
+    The first subscriber gets the row itself, and the others get copies with new ids. A locked job stays unrouted, and
+    so do the later jobs of its entity: their copies would otherwise have lower ids than its own. `report` counts the
+    jobs so far; if it is a dry run, nothing changes. It ends once `most` jobs or a few more are routed. Raises
+    StoppedError after `stop` is set; jobs routed before that stay routed.
+    """
+    locked: list[_Unrouted] = []
+
+    def stays(job: _Unrouted) -> bool:
+        return any(job.id == each.id or job.entity_key == each.entity_key is not None for each in locked)
+
+    async def route_some(some: Sequence[_Unrouted], *, patient: bool) -> list[tuple[int, list[str]]]:
+        ids = [job.id for job in some if not stays(job)]
+        async with database.transaction(patient=patient) as transaction:
+            # In each transaction, since a backfill may begin between two, and waits for those that are open.
+            backfills = [row.into(Backfill) for row in await transaction.fetch("backfills", {})]
+            if names := [each.destination for each in backfills if not each.ended]:
+                raise RelayError(f"no job can be routed during the backfill of {', '.join(names)}; try again after it")
+            rows = await transaction.fetch("route", {"ids": ids, "actor": actor, "why": why})
+            await transaction.fetch("wake", {"destinations": sorted({name for _, names in rows for name in names})})
+        return [(job_id, destinations) for job_id, destinations in rows]
+
+    await _take_skipped(database, dry_run=report.dry_run)
+    after: int | None = 0
+    while after is not None:
+        [found] = await database.transact(("routable", {"after": after, "topic": topic, "width": _WIDTH}))
+        scanned = [row.into(_Unrouted, subscribers=row.names) for row in found]
+        wanted = [job for job in scanned if job.subscribers or (job.subscribers == [] and job.in_catalogue)]
+        routed = {job.id: job.subscribers or [] for job in wanted}
+        if not report.dry_run:
+            routed = dict(await bisect(wanted, route_some, locked))
+        for job in scanned:
+            if job.id in routed or job.subscribers == []:
+                report.add(job.topic, routed.get(job.id, []))
+            elif job.subscribers:
+                report.left += stays(job)
+        enough = most is not None and report.routed >= most
+        after = scanned[-1].id if len(scanned) == _WIDTH and not enough else None
+        if after is not None and stop is not None and stop.is_set():
+            raise StoppedError("interrupted; the remaining jobs are still unrouted, and the same command continues")
+
+
+async def _take_skipped(database: Database, *, dry_run: bool) -> None:
+    """Makes the jobs unrouted whose INSERT fired no trigger, as a replica would."""
+    while not dry_run and await database.transact(("route_skipped", {"width": _WIDTH})) != [[(0,)]]:
+        pass

@@ -1,0 +1,1 @@
+"""Registers, pauses, resumes and retires destinations, and shows how they are configured."""

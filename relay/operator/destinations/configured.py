@@ -1,0 +1,92 @@
+"""How this process is configured to send to a destination, without credentials."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from relay.model import destination as model
+from relay.model.destination import Destination, Method, OnDead, RetryPolicy
+from relay.operator.status.snapshot import DestinationStatus
+
+
+@dataclass(frozen=True, slots=True)
+class RequestForm:
+    """How the jobs are sent whose topic matches `topic`: an entry of the setting `requests`.
+
+    `path` follows that of the destination's URL. The statuses `also_delivered` count like 2xx. `body` is JSON text with
+    its fields and without secrets; it is empty if none is sent, and None if the payload is. Without `content_type`, the
+    job's own is sent.
+    """
+
+    topic: str
+    method: Method | Literal["OPTIONS"]
+    path: str
+    also_delivered: tuple[int, ...]
+    body: str | None
+    content_type: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Configured:
+    """The URL, the limits, the retry policy and the rules of a destination. A limit of None is no limit.
+
+    The URL is shown without its query, and only its host if it is a secret. The limits whose name ends in `_total`
+    apply to all replicas together, the others to each. The `filter` is JSON text. The first of
+    `requests` that matches a job's topic applies.
+    """
+
+    url: str
+    deadline_s: float
+    max_in_flight: int
+    max_in_flight_total: int | None
+    rate_per_s: float | None
+    rate_per_s_total: float | None
+    retry: RetryPolicy
+    permanent_statuses: Sequence[int]
+    on_dead: OnDead
+    max_age_s: float | None
+    latest_only: Sequence[str]
+    filter: str | None
+    requests: Sequence[RequestForm]
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationView:
+    """A destination, and how this process is configured to send to it; None if it is not."""
+
+    status: DestinationStatus
+    configured: Configured | None
+
+
+def configured(destination: Destination) -> Configured:
+    """Returns what may be shown of a destination's configuration."""
+    return Configured(
+        shown_url(destination),
+        destination.deadline_s,
+        destination.max_in_flight,
+        destination.max_in_flight_total,
+        destination.rate_per_s,
+        destination.rate_per_s_total,
+        destination.retry,
+        sorted(destination.permanent_statuses),
+        destination.on_dead,
+        destination.max_age_s,
+        list(destination.latest_only),
+        destination.filter.text if destination.filter else None,
+        list(map(_shown_form, destination.requests)),
+    )
+
+
+def _shown_form(form: model.RequestForm) -> RequestForm:
+    body = form.body.text if form.body else None
+    return RequestForm(form.topic, form.method, form.path, form.also_delivered, body, form.content_type)
+
+
+def shown_url(destination: Destination) -> str:
+    """Returns the URL without its query, which may have a credential; of a URL that is a secret, only the host."""
+    scheme, _, rest = destination.url.partition("://")
+    host, _, target = rest.partition("/")
+    if f"/{target}" in destination.withheld:
+        return f"{scheme}://{host.partition('?')[0]}/…"
+    shown, has_query, _ = destination.url.partition("?")
+    return f"{shown}?…" if has_query else shown

@@ -1,0 +1,321 @@
+"""The registry of destinations: registers, retires, pauses and resumes them. The pipeline does not use it."""
+
+import difflib
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal
+
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.store.bisect import bisect
+from relay.database.store.rows import as_jsonb
+from relay.errors import RelayError, UnknownDestinationError
+from relay.model.destination import Destination
+from relay.model.endpoint import EndpointPolicy, is_endpoint
+from relay.operator.destinations.remaining_jobs import Inherited, Remaining, remaining
+from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
+from relay.operator.endpoints.oversight import tenant_of
+from relay.operator.status.backfills import being_backfilled
+from relay.operator.status.sleep import asleep
+from relay.operator.status.snapshot import Forecast, Status, forecast, status
+from relay.rules.matching.discard import rules_of
+from relay.text.escaping import escaped
+
+# The first release that knows the setting `requests`.
+_REQUESTS_SINCE = (1, 2)
+# The same for its keys `body`, `content_type` and `send_body`.
+_BODIES_SINCE = (1, 5)
+
+
+@dataclass(frozen=True, slots=True)
+class RegisteredDestination:
+    """One row of `outbox.destination`."""
+
+    name: str
+    topics: tuple[str, ...]
+    on_dead: str
+    generation: int
+    retired: bool
+    paused: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Paused:
+    """The result of an operator's pause, which ends by itself at `until`.
+
+    It is not `changed` if the destination had this very pause. `earlier_why` is the reason of the pause that it had. If
+    it is being `backfilled`, it stays paused at least until that ends.
+    """
+
+    changed: bool
+    earlier_why: str | None
+    until: datetime | None
+    backfilled: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Synced:
+    """The result of `relay sync`.
+
+    `locked` destinations are unchanged, because another session holds their row locks. `not_configured` destinations
+    are registered, but missing from the configuration. `left` tells what remains of each destination to retire, even
+    if it was retired before. `inherited` has the jobs that were there for a name before it was registered now.
+    `catalogue` says whether the topics or settings of endpoints were changed.
+    """
+
+    registered: list[str]
+    retired: list[str]
+    locked: list[str]
+    not_configured: list[str]
+    left: list[Remaining]
+    inherited: list[Inherited]
+    catalogue: bool = False
+
+
+class Destinations:
+    """The registered destinations. The audit log names `actor` for each change."""
+
+    def __init__(self, database: Database, *, actor: str = "unknown") -> None:
+        self._database = database
+        self._actor = actor
+
+    async def registered(self) -> list[RegisteredDestination]:
+        """Returns every registered destination by name, including retired ones."""
+        [rows] = await self._database.transact(("registry", {}))
+        return _registered(rows)
+
+    async def sync(
+        self,
+        destinations: Sequence[Destination],
+        *,
+        generation: int,
+        retire: Sequence[str],
+        endpoints: EndpointPolicy | None = None,
+        skip_locked: bool = True,
+    ) -> Synced:
+        """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
+
+        Other destinations stay as they are. Raises RelayError and changes nothing if the registry has a higher
+        generation, if a destination to retire is still configured or was never registered, or if a live replica would
+        ignore the rules or the `requests` of a destination, or the `endpoints`. Without `skip_locked`, a locked
+        destination raises one of CONFLICTS, and nothing is changed either.
+        """
+        configured = {d.name: d for d in destinations}
+        deploy = {"generation": generation, "actor": self._actor}
+
+        async def write(some: Sequence[str], *, patient: bool) -> list[str]:
+            async with self._database.transaction(patient=patient) as transaction:
+                await transaction.fetch("registry_lock", {})
+                _refuse(set(configured), _registered(await transaction.fetch("registry", {})), generation, retire)
+                wanted = [configured[name] for name in some if name in configured]
+                columns = {
+                    "names": [each.name for each in wanted],
+                    "topics": [as_jsonb(list(each.topics)) for each in wanted],
+                    "on_dead": [each.on_dead for each in wanted],
+                }
+                registered = await transaction.fetch("register", {**columns, **deploy})
+                unwanted = [name for name in some if name not in configured]
+                retired = await transaction.fetch("retire", {"names": unwanted, **deploy})
+            return [row.name for row in (*registered, *retired)]
+
+        # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
+        before = await self.registered()
+        _refuse(set(configured), before, generation, retire)
+        await self.refuse_ignored_rules(destinations)
+        if endpoints is not None:
+            await refuse_obstacle(self._database, endpoints, generation=generation)
+        # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
+        inherited = await self._inherited(_new_names(destinations, before))
+        locked: list[str] = []
+        names = sorted({*configured, *retire})
+        changed = sorted(await bisect(names, write, locked) if skip_locked else await write(names, patient=True))
+        others = {each.name for each in await self.registered() if not each.retired} - {*configured, *retire}
+        return Synced(
+            registered=[name for name in changed if name in configured],
+            retired=[name for name in changed if name not in configured],
+            locked=locked,
+            not_configured=sorted(others),
+            left=remaining(await self.status(), retire) if retire else [],
+            inherited=[each for each in inherited if each.destination in changed],
+            catalogue=endpoints is not None
+            and await sync_catalogue(self._database, endpoints, generation=generation, actor=self._actor),
+        )
+
+    async def ignored_rules(self, destinations: Sequence[Destination]) -> str | None:
+        """Returns a sentence if these destinations have rules or `requests`, which a running replica would ignore."""
+        return (
+            await self._ignored_discards(destinations)
+            or await self._ignored_requests(destinations)
+            or await self._ignored_bodies(destinations)
+        )
+
+    async def _ignored_bodies(self, destinations: Sequence[Destination]) -> str | None:
+        having = [each.name for each in destinations if any(form.is_shaped for form in each.requests)]
+        if not having:
+            return None
+        replicas, last, earlier = await self._database.transact(("replicas", {}), ("last_visit", {}), ("visitors", {}))
+        # A visitor counts beside connected replicas too, since it connects when it finds work.
+        versions = {row.seen_by: row.version for row in (*earlier, *last)}
+        versions |= {row.name: row.version for row in replicas}
+        if not (older := [escaped(name) for name, version in versions.items() if _release(version) < _BODIES_SINCE]):
+            return None
+        return (
+            f"the requests of {', '.join(having)} set body, content_type or send_body, but replicas of an earlier "
+            f"release run or visit ({', '.join(older)}), which would send the bare payload; replace all replicas "
+            "first, then add the setting"
+        )
+
+    async def _ignored_requests(self, destinations: Sequence[Destination]) -> str | None:
+        if not (having := [f"{each.name} has requests" for each in destinations if each.requests]):
+            return None
+        replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
+        versions = {row.name: row.version for row in replicas}
+        if sleep := asleep(visits, replicas):
+            versions[sleep.seen_by] = sleep.version
+        if not (older := [escaped(name) for name, version in versions.items() if _release(version) < _REQUESTS_SINCE]):
+            return None
+        return (
+            f"{', '.join(having)}, but replicas of an earlier release run ({', '.join(older)}), which would POST each "
+            "job to the bare url; replace all replicas first, then add the setting"
+        )
+
+    async def _ignored_discards(self, destinations: Sequence[Destination]) -> str | None:
+        ruled = [f"{each.name} has {' and '.join(rules)}" for each in destinations if (rules := rules_of(each))]
+        [replicas] = await self._database.transact(("replicas", {})) if ruled else [[]]
+        if not (older := [escaped(row.name) for row in replicas if not row.knows_rules]):
+            return None
+        return (
+            f"{', '.join(ruled)}, but replicas of an earlier release run ({', '.join(older)}), which would send the "
+            "jobs that these settings discard; replace all replicas first, then add the settings"
+        )
+
+    async def refuse_ignored_rules(self, destinations: Sequence[Destination]) -> None:
+        """Raises RelayError with the sentence of `ignored_rules`, if there is one."""
+        if sentence := await self.ignored_rules(destinations):
+            raise RelayError(f"{sentence}; nothing was changed")
+
+    async def _inherited(self, names: Collection[str]) -> list[Inherited]:
+        if not names:
+            return []
+        found = remaining(await self.status(), names)
+        [[(now,)]] = await self._database.transact(("now", {}))
+        return [Inherited(each.destination, each.waiting, each.running, each.dead, each.cap, now) for each in found]
+
+    async def refuse_unknown(self, destination: str, configured: Collection[str]) -> None:
+        """Raises RelayError for a destination that is neither configured nor registered, such as a misspelt one."""
+        known = {*configured, *(r.name for r in await self.registered())}
+        if destination not in known:
+            raise UnknownDestinationError(no_such_destination(destination, known))
+
+    async def refuse_unknown_filter(self, destination: str, configured: Collection[str]) -> None:
+        """Like `refuse_unknown`, for a selection of jobs, which may also name an endpoint."""
+        if is_endpoint(destination):
+            await tenant_of(self._database, destination)
+        else:
+            await self.refuse_unknown(destination, configured)
+
+    async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> Paused:
+        """Stops every replica from claiming jobs of a destination, for `for_s` seconds or until `resume`.
+
+        Requests in flight are finished. This replaces the reason and the end of any earlier pause.
+        """
+        pause = {"name": destination, "why": why, "for_s": for_s, "actor": self._actor}
+        _, _, [row] = await self._database.transact(
+            ("destination_add", pause), ("destination_lock", pause), ("pause_set", pause)
+        )
+        return row.into(Paused)
+
+    async def resume(self, destination: str, *, now: bool = False, why: str | None = None) -> bool:
+        """Ends a pause. Returns false if the destination was not paused.
+
+        With `now`, every replica also ends the wait of its circuit breaker, or of a Retry-After, within 5 s. Raises
+        RelayError during a backfill, whose end then resumes the destination in spite of an earlier pause.
+        """
+        resume = {"name": destination, "actor": self._actor, "why": why}
+        await self._database.transact(("backfill_unpause", resume))
+        await self._refuse_backfilled(destination)
+        end_waits = [("resume_now", resume)] if now else []
+        found, *_ = await self._database.transact(
+            ("resume", resume), ("wake", {"destinations": [destination]}), *end_waits
+        )
+        return bool(found)
+
+    async def forecast(self, destination: str, verb: Literal["pause", "resume"], *, now: bool = False) -> Forecast:
+        """Returns what a pause or resumption would change. Raises RelayError if it would be refused."""
+        if verb == "resume":
+            await self._refuse_backfilled(destination)
+        return forecast(await self.status(), destination, verb, now=now)
+
+    async def _refuse_backfilled(self, destination: str) -> None:
+        if destination in await being_backfilled(self._database):
+            raise RelayError(f"{destination} is being backfilled, and is resumed when that ends")
+
+    async def status(self) -> Status:
+        """Returns a snapshot of the outbox."""
+        return await status(self._database, len(await self.registered()))
+
+    async def is_asleep(self) -> bool:
+        """Whether replicas only visit the database."""
+        replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
+        return asleep(visits, replicas) is not None
+
+    async def served(self) -> set[str] | None:
+        """Returns the destinations that a live or visiting replica has, or None if there is no such replica."""
+        replicas, visits, conditions = await self._database.transact(
+            ("replicas", {}), ("last_visit", {}), ("conditions", {"destinations": None})
+        )
+        if sleep := asleep(visits, replicas):
+            return set(sleep.destinations)
+        return {row.name for row in conditions} if replicas else None
+
+
+def no_such_destination(destination: str, known: Collection[str]) -> str:
+    """Returns the error message for an unknown destination, with the closest known name."""
+    if is_endpoint(destination):
+        return f"{destination} names an endpoint, and this is only for configured destinations; see `relay endpoint -h`"
+    near = difflib.get_close_matches(destination, known, 1)
+    hint = f"did you mean {near[0]}?" if near else f"there are {', '.join(sorted(known)) or 'none'}"
+    return f"there is no destination {destination}; {hint}"
+
+
+def _release(version: str) -> tuple[int, ...]:
+    """Returns the major and the minor number of a version."""
+    return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
+
+
+def _registered(rows: Sequence[Row]) -> list[RegisteredDestination]:
+    return [row.into(RegisteredDestination, topics=tuple(row.topics)) for row in rows]
+
+
+def _new_names(configured: Sequence[Destination], known: Sequence[RegisteredDestination]) -> set[str]:
+    """Returns the configured destinations that are not registered, are retired, or get their first topics.
+
+    A destination has no topics if only a pause has added it, or if it was about to be removed.
+    """
+    topics = {each.name: each.topics for each in known if not each.retired}
+    return {each.name for each in configured if each.name not in topics or (each.topics and not topics[each.name])}
+
+
+def refuse_older(known: Sequence[RegisteredDestination], generation: int) -> None:
+    """Raises RelayError if a newer deployment has registered one of these destinations."""
+    newest = max((each.generation for each in known), default=0)
+    if newest > generation:
+        raise RelayError(
+            f"the registry has generation {newest}, but this configuration has registry.generation {generation}: "
+            "a newer deployment wrote the registry; nothing was changed"
+        )
+
+
+def _refuse(
+    configured: set[str], known: Sequence[RegisteredDestination], generation: int, retire: Sequence[str]
+) -> None:
+    refuse_older(known, generation)
+    if still := sorted(configured & set(retire)):
+        raise RelayError(f"{', '.join(still)}: still configured; remove it from the configuration before you retire it")
+    names = {each.name for each in known}
+    if unknown := sorted(set(retire) - names):
+        raise RelayError(
+            f"{', '.join(unknown)}: never registered; registered destinations: {', '.join(sorted(names)) or 'none'}"
+        )

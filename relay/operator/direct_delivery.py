@@ -1,0 +1,93 @@
+"""The test delivery of `relay ping` and of an endpoint's test: one signed request, sent directly and not stored."""
+
+import time
+import uuid
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from relay.http.senders.sender import Sender
+from relay.model.delivery import Answer, Delivered, ErrorClass, Job, Outcome, Result
+from relay.model.destination import Destination, RequestForm
+from relay.rules.outcomes.classify import classify
+from relay.rules.outcomes.endpoint_attempt import concealed
+from relay.rules.outcomes.redact import credentials
+from relay.rules.outcomes.response_body import kept_body
+from relay.rules.requests.headers import headers
+from relay.rules.requests.method_and_path import PLAIN, with_path
+
+
+@dataclass(frozen=True, slots=True)
+class Sent:
+    """A test delivery that has ended.
+
+    `response` is the start of the answer's body without credentials, which `headers` and `result` may contain.
+    """
+
+    headers: list[tuple[str, str]] = field(repr=False)
+    result: Result = field(repr=False)
+    outcome: Outcome
+    duration_s: float
+    response: str
+
+    @property
+    def delivered(self) -> bool:
+        """Whether the receiver has accepted it."""
+        return isinstance(self.outcome, Delivered)
+
+    @property
+    def status(self) -> int | None:
+        """The status of the answer, if there is one."""
+        return self.result.status if isinstance(self.result, Answer) else None
+
+    @property
+    def error_class(self) -> str | None:
+        """The class of the error; None if it was delivered."""
+        if self.delivered:
+            return None
+        return (ErrorClass.STATUS if isinstance(self.result, Answer) else self.result.error_class).value
+
+    @property
+    def detail(self) -> str | None:
+        """The detail of the error; None if it was delivered."""
+        return None if isinstance(self.outcome, Delivered) else self.outcome.detail
+
+
+def unstored_job(destination: str, topic: str, json_text: str, database: str = "") -> Job:
+    """Returns the first attempt of a job that has no row, with a new idempotency key, as if from `database`."""
+    return Job(
+        id=0,
+        destination=destination,
+        topic=topic,
+        entity_key=None,
+        idempotency_key=str(uuid.uuid4()),
+        content_type="application/json",
+        body=json_text.encode(),
+        headers={},
+        attempts=1,
+        claims=1,
+        database=database,
+    )
+
+
+async def send(
+    destination: Destination,
+    job: Job,
+    extra_headers: Sequence[tuple[str, str]] = (),
+    form: RequestForm = PLAIN,
+    through: Sender | None = None,
+) -> Sent:
+    """Sends the job as a replica would, on a connection of its own. An endpoint needs a new sender of its kind."""
+    async with through or Sender() as sender:
+        if destination.url.startswith("https:"):
+            await sender.load_authorities(destination.tls)
+        now_epoch_s, started_s = time.time(), time.monotonic()
+        sent_headers = [*headers(job, destination, int(now_epoch_s)), *extra_headers]
+        result = await sender.send(destination, sent_headers, job.body, form=form)
+        duration_s = time.monotonic() - started_s
+    if destination.tenancy is not None:
+        result = concealed(result)
+    withheld = list(credentials(destination, result))
+    url = with_path(destination.url, form.path)
+    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld, url, form.also_delivered)
+    response = kept_body(result, withheld) if isinstance(result, Answer) else b""
+    return Sent(sent_headers, result, outcome, duration_s, response.decode(errors="replace"))

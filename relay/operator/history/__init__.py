@@ -1,0 +1,1 @@
+"""Sends past jobs: again by a replay, or to another destination by a backfill."""

@@ -1,0 +1,70 @@
+"""The request that the present configuration makes of a stored job, for people."""
+
+import base64
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from relay.model.delivery import Fault, Job
+from relay.model.destination import Destination
+from relay.model.job_state import JobState
+from relay.rules.requests.body import UnusableBodyError, shaped
+from relay.rules.requests.method_and_path import filled, form_of
+from relay.slices import in_turns
+
+
+@dataclass(frozen=True, slots=True)
+class Content:
+    """What a job sends. The body is in `text` if it is UTF-8, else in `base64`."""
+
+    text: str | None
+    base64: str | None
+    headers: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class JobRequest:
+    """The method of a job, and the path after the destination's URL. The path keeps its fields if one is unusable.
+
+    `content_type` is None unless the entry of `requests` sets one. `body` is what is sent in place of the payload,
+    without secrets; it is empty if none is sent, and None if the payload is sent or is not shown. `fault` says why the
+    job would become a dead letter; only a reader of the payload learns that of a body.
+    """
+
+    method: str
+    path: str
+    content_type: str | None = None
+    body: str | None = None
+    fault: str | None = None
+
+
+async def request_of(job: JobState, content: Content | None, destination: Destination, database: str) -> JobRequest:
+    """Returns the request as a replica would make it. It has a body only if the job's `content` is given."""
+    form = form_of(destination.requests, job.topic)
+    found = filled(form, job, database)
+    if isinstance(found, Fault):
+        return JobRequest(form.method, form.path, form.content_type, fault=found.detail)
+    if form.body is None or content is None:
+        return JobRequest(form.method, found.path, form.content_type)
+    claimed = _claimed(job, content, database)
+    try:
+        sent = await in_turns(shaped(claimed, form, destination.key_suffix, with_secrets=False))
+    except UnusableBodyError as why:
+        return JobRequest(form.method, found.path, form.content_type, fault=str(why))
+    return JobRequest(form.method, found.path, form.content_type, sent.body.decode())
+
+
+def _claimed(job: JobState, content: Content, database: str) -> Job:
+    return Job(
+        id=job.id,
+        destination=job.destination or "",
+        topic=job.topic,
+        entity_key=job.entity_key,
+        idempotency_key=job.idempotency_key,
+        content_type=job.content_type,
+        body=base64.b64decode(content.base64 or "") if content.text is None else content.text.encode(),
+        headers=content.headers,
+        attempts=job.attempts,
+        claims=job.claims,
+        tenant=job.tenant,
+        database=database,
+    )

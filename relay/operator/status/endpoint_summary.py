@@ -1,0 +1,45 @@
+"""All endpoints together, for `relay status`, `relay check`, the overview and the gauges."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
+from relay.model.endpoint import ALL_ENDPOINTS
+from relay.operator.status.traffic import Traffic
+from relay.rules.diagnosis.endpoint_counts import Census, outage
+from relay.text.counts import counted
+
+#: How many endpoints are counted at most.
+MOST = 200_000
+# Where the counts of their jobs stop, outside of the gauges.
+_COUNTED = 2_000
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointSummary:
+    """`last_5_min` and `last_hour` have the attempts at all endpoints, null without any.
+
+    `outage` is null unless so many endpoints fail at once that the cause is probably the network of the replicas.
+    `proxy_down` is null unless the proxy of the endpoints has failed its last test at a live replica.
+    """
+
+    counts: Census
+    last_5_min: Traffic | None
+    last_hour: Traffic | None
+    outage: str | None
+    proxy_down: str | None = None
+
+
+def census_statement(cap: int) -> tuple[str, Parameters]:
+    """Returns the statement whose row is a `Census`. Its counts of jobs stop at `cap`."""
+    return "endpoint_census", {"most": MOST, "cap": cap}
+
+
+async def summary(database: Database, traffic: Mapping[tuple[str, int], Traffic]) -> EndpointSummary:
+    """Counts the endpoints and their jobs. `traffic` is the result of `relay.operator.status.traffic.recent`."""
+    [row], faults = await database.transact(census_statement(_COUNTED), ("proxy_faults", {}))
+    counts, lately = row.into(Census), traffic.get((ALL_ENDPOINTS, 5))
+    delivered_per_h = 12 * lately.attempts * lately.success_ratio if lately else 0.0
+    down = f"endpoints.proxy does not work at {counted(len(faults), 'replica')}: {faults[0].why}" if faults else None
+    return EndpointSummary(counts, lately, traffic.get((ALL_ENDPOINTS, 60)), outage(counts, delivered_per_h), down)

@@ -1,0 +1,37 @@
+"""Whether the replicas have let go of a database, and look at it only in visits."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from relay.database.row import Row
+from relay.rules.diagnosis.destination_condition import Condition
+
+
+@dataclass(frozen=True, slots=True)
+class Asleep:
+    """A database to which no replica is connected, but which is still visited `every_s` seconds.
+
+    The replica `seen_by`, of this `version`, was the last to look at it, `seen_age_s` seconds ago. It serves the
+    `destinations`, and with `endpoints` those of tenants.
+    """
+
+    seen_at: datetime
+    seen_age_s: float
+    seen_by: str
+    version: str
+    every_s: float
+    destinations: list[str]
+    endpoints: bool
+
+
+def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
+    """Judges the rows of last_visit.sql and replicas.sql. Returns None if a replica is connected, or none visits."""
+    return None if replicas else next((row.into(Asleep) for row in visits), None)
+
+
+def unpublished(name: str, replicas: Sequence[Row], sleep: Asleep | None) -> Condition | None:
+    """Returns the condition of a destination that no live replica has; None if nobody serves the database."""
+    if sleep:
+        return Condition(asleep=name in sleep.destinations)
+    return Condition() if replicas else None

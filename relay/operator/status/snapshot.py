@@ -1,0 +1,253 @@
+"""A snapshot of the outbox: every destination, the lanes that have waited longest, and the live replicas."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from typing import Literal
+
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.statements import Parameters
+from relay.database.store import marks
+from relay.database.store.fingerprints import FINGERPRINTS, disagreements
+from relay.model.capture import FAULT_DESTINATION
+from relay.model.finding import Finding
+from relay.model.fleet import Disagreement
+from relay.model.marks import Listing
+from relay.operator.status.endpoint_summary import EndpointSummary, summary
+from relay.operator.status.sleep import Asleep, asleep, unpublished
+from relay.operator.status.traffic import Traffic, discarded, recent
+from relay.operator.status.vacuum import VacuumHolder, vacuum_holder
+from relay.rules.diagnosis.destination_condition import Condition, LastError, obstacle, summarise
+from relay.rules.scans import unfinished_jobs
+from relay.text.counts import counted
+
+# The cap of each count in status.sql: for all destinations together, and the minimum for one destination. Each counted
+# row can be on a page of its own, and there are five such counts: with 100 destinations, status.sql reads fewer than
+# 20,000 pages.
+COUNTED = 2_000
+COUNTED_OF_EACH = 20
+# How many lanes lanes.sql scans for all destinations together, at least one for each, and how many of them it returns.
+LANES_WALKED = 250
+LANES_SHOWN = 10
+_FAULTS = "unusable rows of captured tables; see `relay capture`"
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationStatus:
+    """The state of one destination. Ages are in seconds, rates per second.
+
+    `later` jobs are `retrying` or `scheduled`. `standing_lanes` are blocked by a dead job. A count of `cap`
+    means "or more". So does any count of `blocked` if `blocked_more` is set. `condition` is what the live replicas know
+    of it, None if no replica is connected or visits. `last_5_min` and `last_hour` have the attempts of all replicas,
+    None without any. `disagreement` is None unless live replicas have had different URLs or secrets for longer than a
+    rollout. `discarded_last_hour` has the number of jobs for each rule that has discarded any.
+
+    Since `failing_since`, attempts have failed and none has succeeded. `last_error` is the newest one of the last 10
+    minutes, or of a job that is still not delivered.
+    """
+
+    name: str
+    registered: bool
+    retired: bool
+    paused_why: str | None
+    due: int
+    oldest_due_age_s: float | None
+    later: int
+    running: int
+    blocked: int
+    blocked_more: bool
+    dead: int
+    standing_lanes: int
+    done_per_s: float
+    condition: Condition | None = None
+    last_5_min: Traffic | None = None
+    last_hour: Traffic | None = None
+    disagreement: Disagreement | None = None
+    discarded_last_hour: dict[str, int] = field(default_factory=dict)
+    retrying: int = 0
+    scheduled: int = 0
+    failing_since: datetime | None = None
+    last_error: LastError | None = None
+
+    @property
+    def remark(self) -> str | None:
+        """Why replicas send nothing to it, or less than they could; None if nothing is wrong."""
+        remarks = [
+            f"paused: {self.paused_why}" if self.paused_why else "",
+            "retired" if self.retired else "",
+            "" if self.registered else _FAULTS if self.name == FAULT_DESTINATION else "not registered",
+        ]
+        return ", ".join(filter(None, remarks)) or obstacle(self.condition)
+
+
+@dataclass(frozen=True, slots=True)
+class LiveReplica:
+    """A live replica, and for how many seconds it has been running."""
+
+    name: str
+    version: str
+    connected_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingLane:
+    """A lane with jobs behind its holder, or with a dead holder.
+
+    `why` tells what keeps the holder: dead, running, retired, paused, backoff, scheduled or due. `behind` counts the
+    jobs behind it; `cap` means "or more".
+    """
+
+    destination: str
+    entity_key: str
+    holder: int
+    why: str
+    behind: int
+    age_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """Everything that `relay status` shows. Counts stop at `cap`.
+
+    `lanes` are those with the oldest holders, among a sample from each destination. `vacuum_holder` is None unless
+    somebody holds back vacuum. `destinations` and `lanes` leave the endpoints out. `endpoints` has them all together,
+    and is None if they are not enabled and none exists. `asleep` is None unless the database sleeps: then it has no
+    `replicas`, and is served nevertheless. Only `relay.operator.findings.reading.examine` fills `findings`.
+    """
+
+    cap: int
+    destinations: list[DestinationStatus]
+    lanes: list[WaitingLane]
+    unrouted: int
+    replicas: list[LiveReplica]
+    vacuum_holder: VacuumHolder | None
+    endpoints_enabled: bool = False
+    endpoints: EndpointSummary | None = None
+    asleep: Asleep | None = None
+    findings: list[Finding] = field(default_factory=list)
+
+    @property
+    def is_served(self) -> bool:
+        """Whether a replica is connected, or visits the database while it sleeps."""
+        return bool(self.replicas or self.asleep)
+
+    @property
+    def has_unfinished(self) -> bool:
+        """Whether any job waits, runs, is unrouted or is a dead letter."""
+        if self.unrouted or (self.endpoints and (self.endpoints.counts.waiting or self.endpoints.counts.dead)):
+            return True
+        return any(each.due or each.later or each.running or each.blocked or each.dead for each in self.destinations)
+
+
+@dataclass(frozen=True, slots=True)
+class Forecast:
+    """The effect that a change would have. `changes` is false if nothing would change."""
+
+    changes: bool
+    sentence: str
+
+
+async def status(database: Database, registered: int) -> Status:
+    """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
+    cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
+    samples, [vacuum], setting = await database.transact(("sample", {}), ("vacuum", {}), ("endpoint_setting", {}))
+    mark = marks.loaded(samples[0].mark) if samples else None
+    listing = await marks.unfinished_since(database, mark)
+    found, [(unrouted,)], replicas, visits, published, attempts, fingerprints = await database.transact(
+        ("status", what_to_count(listing, cap=cap, running=True)),
+        ("unrouted", {"cap": cap}),
+        ("replicas", {}),
+        ("last_visit", {}),
+        ("conditions", {"destinations": None}),
+        ("traffic_recent", {}),
+        FINGERPRINTS,
+    )
+    known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
+    traffic, discards = recent(attempts), discarded(attempts)
+    disagreeing, sleep = disagreements(fingerprints), asleep(visits, replicas)
+    destinations = [
+        replace(
+            each,
+            condition=known.get(each.name) or unpublished(each.name, replicas, sleep),
+            last_5_min=traffic.get((each.name, 5)),
+            last_hour=traffic.get((each.name, 60)),
+            disagreement=disagreeing.get(each.name),
+            discarded_last_hour=discards.get(each.name, {}),
+        )
+        for each in counted_destinations(found, listing, cap=cap)
+    ]
+    names = [each.name for each in destinations]
+    parameters = {**lanes_to_read(names, listing, LANES_WALKED), "show": LANES_SHOWN, "cap": cap, "retired": True}
+    [lanes] = await database.transact(("lanes", parameters))
+    enabled = any(row.enabled for row in setting)
+    endpoints = await summary(database, traffic) if setting else None
+    return Status(
+        cap=cap,
+        destinations=destinations,
+        lanes=[row.into(WaitingLane) for row in lanes],
+        unrouted=unrouted,
+        replicas=[row.into(LiveReplica) for row in replicas],
+        vacuum_holder=vacuum_holder(vacuum, marked=mark is not None),
+        endpoints_enabled=enabled,
+        endpoints=endpoints if endpoints and (enabled or endpoints.counts.total) else None,
+        asleep=sleep,
+    )
+
+
+def what_to_count(listing: Listing | None, *, cap: int, running: bool) -> Parameters:
+    """Returns the parameters of status.sql, which leaves out what the `listing` from a mark has."""
+    marked = listing is not None
+    return {
+        "cap": cap,
+        "running": running and not marked,
+        "marked": marked,
+        "complete": bool(listing and listing.complete),
+    }
+
+
+def counted_destinations(rows: Sequence[Row], listing: Listing | None, *, cap: int) -> list[DestinationStatus]:
+    """Returns the rows of status.sql, with the counts that it left to the `listing`."""
+    found = [row.into(DestinationStatus) for row in rows]
+    if listing is None:
+        return found
+    counts = unfinished_jobs.counts(listing.jobs, cap=cap)
+
+    def filled(each: DestinationStatus) -> DestinationStatus:
+        own = counts.get(each.name, unfinished_jobs.Counts())
+        if listing.complete:
+            return replace(each, **own._asdict())
+        return replace(each, running=max(each.running, own.running), blocked=own.blocked, blocked_more=True)
+
+    return [filled(each) for each in found]
+
+
+def lanes_to_read(names: Sequence[str], listing: Listing | None, lanes: int) -> Parameters:
+    """Returns the parameters of lanes.sql with which these destinations share so many `lanes`."""
+    walk = share(lanes, len(names))
+    first_ids = None if listing is None else unfinished_jobs.followed(listing.jobs, limit=walk)
+    return {"destinations": list(names), "walk": walk, "first_ids": first_ids}
+
+
+def forecast(status: Status, destination: str, verb: Literal["pause", "resume"], *, now: bool) -> Forecast:
+    """Returns what a pause or resumption of the destination would do. With `now`, replicas also end their own waits."""
+    found = next((each for each in status.destinations if each.name == destination), None)
+    paused_why, due = (found.paused_why, found.due) if found else (None, 0)
+    jobs, effects = counted(due, "due job", cap=status.cap), []
+    if verb == "pause":
+        waits = f"{jobs} and all new jobs would wait"
+        effects.append("the new pause would set its own reason and end" if paused_why else waits)
+    if verb == "resume" and paused_why:
+        reason = None if now else obstacle(found.condition if found else None)
+        when = " at the next visit or wake request" if status.asleep else ""
+        effects.append(f"{jobs} could start" + (f", but {reason}" if reason else when))
+    if now:
+        woken = ", if the database were awake" if status.asleep else ""
+        effects.append(f"every replica would send it a request within 5 s{woken}")
+    state = f"paused: {paused_why}" if paused_why else "not paused"
+    return Forecast(changes=bool(effects), sentence="; ".join([f"{destination} is {state}", *effects]))
+
+
+def share(total: int, destinations: int, *, least: int = 1) -> int:
+    """Returns the share of `total` for each destination, at least `least`."""
+    return max(least, total // max(1, destinations))

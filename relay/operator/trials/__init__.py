@@ -1,0 +1,1 @@
+"""Tries a destination, a filter or the form of a request, and stores nothing."""

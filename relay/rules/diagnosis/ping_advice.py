@@ -1,0 +1,137 @@
+"""What the result of a test delivery means, what to check, and what would happen to a job."""
+
+import re
+
+from relay.model.delivery import Answer, Delivered, ErrorClass, Gone, Outcome, Refused, Result, Unauthorized
+from relay.model.destination import Auth, AwsIdentity, AzureIdentity, GoogleIdentity
+from relay.rules.diagnosis.destination_condition import LastError
+
+_FAULTS = {
+    ErrorClass.DNS: "This machine cannot resolve the host: check the host in `url`, and the resolver.",
+    ErrorClass.CONNECT: "This machine cannot connect to the receiver: check that the receiver runs, the port in `url`, "
+    "and firewalls or network policies.",
+    ErrorClass.TLS: "Relay and receiver do not agree on TLS: check the receiver's certificate, and `tls` of the "
+    "destination.",
+    ErrorClass.EGRESS: "The setting `egress` does not allow this address.",
+    ErrorClass.WRITE: "The receiver closed the connection before it had read the request: its log may say why.",
+    ErrorClass.READ: "The receiver closed the connection before it answered: it may have crashed.",
+    ErrorClass.PROTOCOL: "The response is not valid HTTP/1.1: check the port in `url`, and `http` or `https`.",
+    ErrorClass.TOKEN: "The relay got no token or credentials, so it sent nothing: check `auth` of the destination.",
+    ErrorClass.BODY: "The relay sent nothing: correct `body` in `requests`, and try it with `relay try-request`.",
+    ErrorClass.DEADLINE: "The receiver takes longer than `deadline_s`: it should store the job, answer, and do slow "
+    "work afterwards.",
+}
+_BY_CLASS = {each.value: sentence for each, sentence in _FAULTS.items()}
+# The detail of a response begins with its status.
+_STATUS = re.compile(r"[1-5][0-9]{2}\b")
+_SIGNATURE = (
+    "The receiver does not accept the signature or the credentials: it needs a secret of this destination, the body as "
+    "it arrives, and a clock that is at most 5 minutes off. Check `headers` too."
+)
+_STATUSES = {
+    401: _SIGNATURE,
+    403: _SIGNATURE,
+    404: "The host answers, but has nothing at this path: check the path in `url`.",
+    405: "The host answers, but accepts no {method} at this path: check the path in `url`.",
+    410: "The receiver says that this webhook is gone.",
+    429: "The receiver has no capacity at the moment.",
+    502: "A proxy answered, because it got no answer from the receiver: check that the receiver runs.",
+    503: "The receiver has no capacity at the moment, or does not run behind its proxy.",
+    504: "A proxy answered, because the receiver took too long.",
+}
+_CLASSES = {
+    3: "The relay follows no redirects: set `url` to the address that the receiver redirects to.",
+    4: "The receiver refuses the request: the response or its log may say why.",
+    5: "The receiver failed: the response or its log may say why.",
+}
+_AWS_ACTIONS = {
+    "lambda": "lambda:InvokeFunctionUrl and lambda:InvokeFunction on the function",
+    "execute-api": "execute-api:Invoke on the route",
+    "es": "es:ESHttpPost, or the action of the method that it sends, on the domain",
+    "s3": "s3:PutObject, or the action of the method that it sends, on the bucket's objects",
+}
+
+
+def advice(result: Result, outcome: Outcome, method: str = "POST", auth: Auth | None = None) -> str:
+    """Returns what the result means, and what would happen to a job with this result."""
+    meaning = "" if isinstance(outcome, Delivered) else _meaning(result, method, auth)
+    return f"{meaning} {_consequence(outcome)}".strip()
+
+
+def remedy_for(error: LastError | str | None) -> str:
+    """Returns what to check after a stored error, or after its detail alone, as a part of a sentence."""
+    detail = error.detail if isinstance(error, LastError) else error or ""
+    if status := int(found[0]) if (found := _STATUS.match(detail)) else None:
+        if status in {401, 403}:
+            return "check that the receiver has this destination's secret, then its credentials and clock"
+        meaning = (_STATUSES.get(status) or _CLASSES.get(status // 100, "")).format(method="such request")
+    else:
+        meaning = _BY_CLASS.get(error.error_class, "") if isinstance(error, LastError) else ""
+    meaning = meaning.replace("This machine", "A replica").replace(": ", "; ").rstrip(".") or "Repair the receiver"
+    return meaning[0].lower() + meaning[1:]
+
+
+def probe_advice(result: Result, auth: Auth | None = None) -> str:
+    """Returns what the result of an OPTIONS request means, from which little follows for a job."""
+    status = result.status if isinstance(result, Answer) else 0
+    if status == 404:
+        meaning = "The host answers. Either `url` is wrong, or the receiver serves only other methods or paths."
+    elif status in {400, 403}:
+        other = _meaning(result, "OPTIONS", auth)
+        meaning = (
+            "The receiver may refuse only OPTIONS, as S3 and API Gateway do whatever the permissions are, and still "
+            f"accept jobs. Otherwise {other[0].lower()}{other[1:]}"
+        )
+    elif status in {405, 501} or 200 <= status <= 299:
+        meaning = "The receiver answers."
+    else:
+        meaning = _meaning(result, "OPTIONS", auth)
+    return (
+        f"{meaning} The destination has `requests`, so the test was an OPTIONS request, which changes nothing. To test "
+        "a write, add an entry for relay.ping (docs/produce/mirroring.md)."
+    ).strip()
+
+
+def _meaning(result: Result, method: str, auth: Auth | None) -> str:
+    if isinstance(result, Answer):
+        if result.status in {401, 403} and (remedy := _permission(auth)):
+            return f"The receiver does not accept the relay's identity, or its signature: {remedy}."
+        return (_STATUSES.get(result.status) or _CLASSES.get(result.status // 100, "")).format(method=method)
+    return _FAULTS.get(result.error_class, "")
+
+
+def _permission(auth: Auth | None) -> str | None:
+    """Returns what a cloud identity needs in order to be accepted."""
+    match auth:
+        case AwsIdentity(service, _, role_arn):
+            action = _AWS_ACTIONS.get(service, "this request")
+            return (
+                f"allow {role_arn or 'the role of this process'} {action}, in another account also in the receiver's "
+                "resource policy; check `auth.aws.service`, `auth.aws.region`, the keys, and this machine's clock"
+            )
+        case GoogleIdentity(audience):
+            return (
+                "grant the service account of this process roles/run.invoker on the service, and check that the "
+                f"service expects the audience {audience} (`auth.google.audience`)"
+            )
+        case AzureIdentity(scope):
+            return (
+                "allow the identity of this process in the receiver's authentication settings, or assign it an app "
+                f"role, and check that the receiver expects the audience of {scope} (`auth.azure.scope`)"
+            )
+    return None
+
+
+def _consequence(outcome: Outcome) -> str:
+    match outcome:
+        case Delivered():
+            return "A job would be done."
+        case Refused():
+            return "A job would become a dead letter at once: `permanent_statuses` has this status."
+        case Gone():
+            return "A job would wait, and the destination would be paused until `relay resume`."
+        case Unauthorized():
+            return "A job would wait, without being charged an attempt."
+    if outcome.hint_s:
+        return f"A job would be retried, and the destination would get nothing for {outcome.hint_s:.0f} s."
+    return "A job would be retried later."

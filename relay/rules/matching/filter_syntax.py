@@ -1,0 +1,146 @@
+"""Reads a filter from the plain values of YAML or JSON.
+
+    filter = {all: [filter, …]} | {any: [filter, …]} | {not: filter} | {path: PATH, OPERATOR: value, …}
+
+A PATH selects at most one value (`relay.rules.matching.json_path`). The limits below therefore bound the cost of every
+filter, whoever writes it and whatever the payload is.
+"""
+
+import contextlib
+import math
+from decimal import Decimal
+
+from relay.model.filter import Comparison, Exists, Filter, Junction, OneOf, Path, Predicate, Prefix
+from relay.rules.matching import json_path
+from relay.text.json_text import Number, RepeatedKeys, write_json
+
+MOST_TESTS = 100
+MOST_VALUES = 1_000
+MOST_LEVELS = 7
+LONGEST_TEXT = 255
+JUNCTIONS = ("all", "any", "not")
+OPERATORS = ("eq", "in", "lt", "lte", "gt", "gte", "prefix", "exists")
+
+# Examples are JSON, which tenants must write and which is YAML too.
+_EXAMPLE = '{"path": "$.total", "gte": 100}'
+
+#: The keys and indexes that lead to a part of a filter or a body.
+Place = tuple[str | int, ...]
+
+
+class FilterError(ValueError):
+    """What is wrong with the part of a filter at `place`. The text quotes no value."""
+
+    def __init__(self, place: Place, sentence: str) -> None:
+        super().__init__(sentence)
+        self.place = place
+
+
+def parse_filter(written: object) -> Filter:
+    """Returns the filter. Raises FilterError."""
+    predicate = _Reader().predicate(written, (), level=1)
+    return Filter(write_json(written, ensure_ascii=False), predicate)
+
+
+class _Reader:
+    """Counts tests and values while it reads, and stops at the limits."""
+
+    def __init__(self) -> None:
+        self._tests = 0
+        self._values = 0
+
+    def predicate(self, written: object, place: Place, *, level: int) -> Predicate:
+        """Returns the predicate of a filter, or of a part of one."""
+        if not isinstance(written, dict) or not written:
+            raise FilterError(place, f"expected a test such as {_EXAMPLE}, or one of all, any and not")
+        if isinstance(written, RepeatedKeys):
+            raise FilterError(place, "has the same key twice; list the parts under all or any")
+        if level > MOST_LEVELS:
+            raise FilterError(place, f"more than {MOST_LEVELS} levels; nest all, any and not less deeply")
+        for key in written:
+            if key not in (*JUNCTIONS, "path", *OPERATORS):
+                known = ", ".join((*JUNCTIONS, "path", *OPERATORS))
+                raise FilterError((*place, str(key)), f"unknown key; the keys here are {known}")
+        kind = next((key for key in written if key in JUNCTIONS), None)
+        if kind is None:
+            return self._tests_of_path(written, place)
+        if len(written) > 1:
+            raise FilterError((*place, kind), "must be the only key of its mapping; list the parts under all")
+        return self._junction(kind, written[kind], (*place, kind), level=level)
+
+    def _junction(self, kind: str, written: object, place: Place, *, level: int) -> Junction:
+        if kind == "not":
+            return Junction("not", (self.predicate(written, place, level=level + 1),))
+        if not isinstance(written, list) or not written:
+            raise FilterError(place, f"expected a list of at least one filter, such as [{_EXAMPLE}]")
+        parts = tuple(self.predicate(each, (*place, index), level=level + 1) for index, each in enumerate(written))
+        return Junction("all" if kind == "all" else "any", parts)
+
+    def _tests_of_path(self, written: dict[str, object], place: Place) -> Predicate:
+        operators = [key for key in written if key != "path"]
+        if "path" not in written:
+            raise FilterError(place, f"has no path; write a test such as {_EXAMPLE}")
+        if not operators:
+            raise FilterError(place, f"has only a path; add one of {', '.join(OPERATORS)}")
+        path = _path(written["path"], (*place, "path"))
+        tests = tuple(self._test(path, key, written[key], (*place, key)) for key in operators)
+        return tests[0] if len(tests) == 1 else Junction("all", tests)
+
+    def _test(self, path: Path, operator: str, operand: object, place: Place) -> Predicate:
+        self._tests += 1
+        if self._tests > MOST_TESTS:
+            raise FilterError(place, f"more than {MOST_TESTS} tests; `in` compares with many values in one test")
+        match operator:
+            case "eq":
+                return _one_of(path, [self._value(operand, place)])
+            case "in" if isinstance(operand, list) and operand:
+                return _one_of(path, [self._value(each, (*place, index)) for index, each in enumerate(operand)])
+            case "in":
+                raise FilterError(place, 'expected a list of at least one value, such as ["EUR", "USD"]')
+            case "exists" if isinstance(operand, bool):
+                return Exists(path, operand)
+            case "exists":
+                raise FilterError(place, "expected true or false")
+            case "lt" | "lte" | "gt" | "gte":
+                if isinstance(bound := self._value(operand, place), Decimal | str):
+                    return Comparison(path, operator, bound)
+                raise FilterError(place, "expected a number or text")
+        if isinstance(start := self._value(operand, place), str) and start:
+            return Prefix(path, start)
+        raise FilterError(place, "expected text that is not empty; quote a number")
+
+    def _value(self, written: object, place: Place) -> Decimal | str | bool | None:
+        self._values += 1
+        if self._values > MOST_VALUES:
+            raise FilterError(place, f"more than {MOST_VALUES:,} values in one filter")
+        match written:
+            case None | bool():
+                return written
+            case str() if len(written) <= LONGEST_TEXT:
+                return written
+            case int() if abs(written) < 10**LONGEST_TEXT:
+                return Decimal(written)
+            case float() if math.isfinite(written):
+                # The shortest text of a float is the number that was written: 19.99, and not 19.989999….
+                return Decimal(repr(written))
+            case Number() if math.isfinite(float(written.text)):
+                with contextlib.suppress(ArithmeticError):  # an exponent that not even a Decimal can have
+                    return Decimal(written.text)
+        expected = f"text of at most {LONGEST_TEXT} characters, a finite number, true, false or null"
+        raise FilterError(place, f"expected {expected}")
+
+
+def _one_of(path: Path, values: list[Decimal | str | bool | None]) -> OneOf:
+    numbers = frozenset(each for each in values if isinstance(each, Decimal))
+    return OneOf(path, numbers, frozenset(each for each in values if not isinstance(each, Decimal)))
+
+
+def _path(written: object, place: Place) -> Path:
+    if not isinstance(written, str) or not written.startswith("$"):
+        raise FilterError(place, json_path.EXPECTED)
+    if len(written) > LONGEST_TEXT:
+        raise FilterError(place, f"longer than {LONGEST_TEXT} characters")
+    path, end = json_path.read_path(written, 0)
+    if end < len(written):
+        raise FilterError(place, f"at character {end + 1}: {json_path.EXPECTED}")
+    return path

@@ -1,0 +1,91 @@
+"""Decides whether a payload passes a filter.
+
+A test is false if the payload has no value at its path, or one of another type. The exception is text that spells a
+number, which also counts as that number: producers are told to write money and large integers as text. Numbers are
+compared as exact decimals.
+"""
+
+import json
+import operator
+import re
+from collections.abc import Container, Mapping
+from decimal import Decimal
+from typing import Any, NoReturn
+
+from relay.model.filter import Comparison, Exists, Filter, Junction, OneOf, Path, Predicate, Prefix
+from relay.rules.matching.filter_syntax import LONGEST_TEXT
+
+_MISSING = object()
+_NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]{1,9})?")
+_OPERATORS = {"lt": operator.lt, "lte": operator.le, "gt": operator.gt, "gte": operator.ge}
+
+
+def _refuse(constant: str) -> NoReturn:
+    raise ValueError(f"{constant} is not JSON")
+
+
+_decode = json.JSONDecoder(parse_float=Decimal, parse_constant=_refuse).decode
+
+
+def evaluate(payload_filter: Filter, body: bytes) -> bool | None:
+    """Returns whether the payload passes; None if it is not JSON in UTF-8, or too deep or otherwise unreadable."""
+    try:
+        payload = _decode(body.decode())
+    except (ValueError, ArithmeticError, RecursionError):
+        return None
+    return _holds(payload_filter.predicate, payload)
+
+
+def rejects(payload_filter: Filter | None, body: bytes) -> bool:
+    """Whether a job with this payload is not to be sent. One that cannot be evaluated is sent."""
+    return payload_filter is not None and evaluate(payload_filter, body) is False
+
+
+def may_pass(payload_filter: Filter, known: Mapping[str, object], unknown: Container[str | int]) -> bool:
+    """Whether an object can pass that has the `known` values, and any values at the `unknown` keys."""
+
+    def possible(predicate: Predicate) -> set[bool]:
+        if not isinstance(predicate, Junction):
+            is_unknown = not predicate.path or predicate.path[0] in unknown
+            return {True, False} if is_unknown else {_holds(predicate, dict(known))}
+        parts = [possible(each) for each in predicate.parts]
+        combine = all if predicate.kind == "all" else any
+        results = {combine(map(min, parts)), combine(map(max, parts))}
+        return {not each for each in results} if predicate.kind == "not" else results
+
+    return True in possible(payload_filter.predicate)
+
+
+def _holds(predicate: Predicate, payload: object) -> bool:
+    if isinstance(predicate, Junction):
+        results = (_holds(each, payload) for each in predicate.parts)
+        return all(results) if predicate.kind == "all" else any(results) == (predicate.kind == "any")
+    value = _at(predicate.path, payload)
+    match predicate:
+        case Exists(_, wanted):
+            return (value is not _MISSING) == wanted
+        case Prefix(_, start):
+            return isinstance(value, str) and value.startswith(start)
+        case OneOf(_, numbers, others):
+            is_other = (value is None or isinstance(value, str | bool)) and value in others
+            return is_other or (bool(numbers) and _number(value) in numbers)
+        case Comparison(_, name, bound):
+            comparable = _number(value) if isinstance(bound, Decimal) else value
+            return isinstance(comparable, type(bound)) and bool(_OPERATORS[name](comparable, bound))
+
+
+def _at(path: Path, value: Any) -> object:
+    for step in path:
+        if isinstance(step, str) and isinstance(value, dict):
+            value = value.get(step, _MISSING)
+        elif isinstance(step, int) and isinstance(value, list) and -len(value) <= step < len(value):
+            value = value[step]
+        else:
+            return _MISSING
+    return value
+
+
+def _number(value: object) -> Decimal | None:
+    if isinstance(value, str):
+        return Decimal(value) if len(value) <= LONGEST_TEXT and _NUMBER.fullmatch(value) else None
+    return Decimal(value) if isinstance(value, int | Decimal) and not isinstance(value, bool) else None

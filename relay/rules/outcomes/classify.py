@@ -1,0 +1,230 @@
+"""Turns a receiver's response, or the lack of one, into the outcome of the attempt.
+
+| result                                  | outcome                                                    |
+|-----------------------------------------|------------------------------------------------------------|
+| 2xx, or listed in `also_delivered`      | Delivered                                                  |
+| listed in `permanent_statuses`          | Refused, even for 410: the operator's setting comes first  |
+| 410                                     | Gone                                                       |
+| 429, 503                                | Failed, with the longest wait requested by Retry-After     |
+| 3xx                                     | Failed; never followed. The detail says what differs       |
+| any other status                        | Failed                                                     |
+| no token or credentials from a provider | Unauthorized                                               |
+| no usable path, so nothing was sent     | Refused                                                    |
+| no usable response                      | Failed, with the sender's error class                      |
+
+Retry-After is used only with 429 and 503, where it applies to the whole destination, which then gets no requests. With
+any other status, such as a 409 while the first request is still being processed, it applies to one request, and the
+delay of `relay.rules.backoff` is long enough for that. The detail quotes a Retry-After that is not valid.
+"""
+
+import re
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from http import HTTPStatus
+from urllib.parse import SplitResult, urljoin, urlsplit
+
+from relay.model.delivery import (
+    Answer,
+    Delivered,
+    ErrorClass,
+    Failed,
+    Fault,
+    Gone,
+    Outcome,
+    Refused,
+    Result,
+    Unauthorized,
+)
+from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, redacted
+
+DETAIL_CHARACTERS = 500
+
+_SECONDS = re.compile(r"0*([0-9]{1,10}(?:\.[0-9]+)?)")  # 10 digits are 300 years
+# The comma that joins the values of a repeated header, unlike the comma after the weekday in a date.
+_COMMA = re.compile(r"(?<!Mon|Tue|Wed|Thu|Fri|Sat|Sun|day),")
+_QUOTED_CHARACTERS = 30
+_HOST = re.compile(r"[a-z0-9._:-]{1,253}")
+_PORTS = {"http": 80, "https": 443}
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+_MONTH = rf"(?P<month>{'|'.join(_MONTHS)})"
+_TIME = r"(?P<hour>[01][0-9]|2[0-3]):(?P<minute>[0-5][0-9]):(?P<second>[0-5][0-9]|60)"
+_DAY = r"(?P<day>[0-3][0-9])"
+_HTTP_DATES = (
+    re.compile(rf"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun), {_DAY} {_MONTH} (?P<year>[0-9]{{4}}) {_TIME} GMT"),
+    re.compile(rf"(?:Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day, {_DAY}-{_MONTH}-(?P<year>[0-9]{{2}}) {_TIME} GMT"),
+    re.compile(rf"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) {_MONTH} (?P<day>[ 0-3][0-9]) {_TIME} (?P<year>[0-9]{{4}})"),
+)
+
+
+def classify(
+    result: Result,
+    permanent_statuses: frozenset[int],
+    now_epoch_s: float,
+    withheld: Iterable[str] = (),
+    url: str = "",
+    also_delivered: tuple[int, ...] = (),
+) -> Outcome:
+    """Return the outcome of an attempt by the table above.
+
+    `now_epoch_s` (seconds since 1970) is needed only for a Retry-After date in a response without a valid Date header.
+    The detail is one line without control characters. From the response it quotes only the host and port of a
+    Location and a short Retry-After that is not valid, without the credentials `withheld`. It quotes nothing of `url`,
+    to which the request went.
+    """
+    if isinstance(result, Answer) and delivers(result, also_delivered):
+        return Delivered(result.status)
+    return classify_failure(result, permanent_statuses, now_epoch_s, withheld, url)
+
+
+def delivers(answer: Answer, also_delivered: tuple[int, ...]) -> bool:
+    """Whether the receiver has accepted the job."""
+    return 200 <= answer.status <= 299 or answer.status in also_delivered
+
+
+def classify_failure(
+    result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str], url: str
+) -> Failed | Refused | Gone | Unauthorized:
+    """Like `classify`, for a result that is known not to deliver the job."""
+    if isinstance(result, Fault):
+        detail = _one_line(result.detail)
+        if result.error_class in {ErrorClass.PATH, ErrorClass.BODY}:
+            return Refused(result.error_class, detail)
+        return Unauthorized(detail) if result.error_class is ErrorClass.TOKEN else Failed(result.error_class, detail)
+    withheld = tuple(withheld)
+    detail = _status_line(result, withheld, url)
+    if result.status in permanent_statuses:
+        return Refused(ErrorClass.STATUS, detail)
+    if result.status == 410:
+        return Gone(detail)
+    detail += _invalid_retry_after(result, withheld)
+    return Failed(ErrorClass.STATUS, detail, requested_wait_s(result, now_epoch_s))
+
+
+def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
+    """Return for how many seconds a 429 or 503 asks the relay to send nothing to the destination; no limit is applied.
+
+    A date is compared with the Date header of the response, so that neither clock needs to be right, or with
+    `now_epoch_s` if there is no valid Date.
+    """
+    if not isinstance(result, Answer) or not (values := _retry_after(result)):
+        return None
+    sent_epoch_s = _http_date_epoch_s(result.headers.get("date", "").strip(" \t"), now_epoch_s)
+    from_epoch_s = now_epoch_s if sent_epoch_s is None else sent_epoch_s
+    waits_s = [retry_after_s(value, from_epoch_s) for value in values]
+    return max((wait_s for wait_s in waits_s if wait_s is not None), default=None)
+
+
+def _retry_after(answer: Answer) -> list[str]:
+    """Return the values of Retry-After if the status is one with which it is used."""
+    joined = answer.headers.get("retry-after") if answer.status in {429, 503} else None
+    return [] if joined is None else _COMMA.split(joined)
+
+
+def _invalid_retry_after(answer: Answer, withheld: Iterable[str]) -> str:
+    """Return what to add to the detail if a Retry-After is not valid, else nothing."""
+    for value in _retry_after(answer):
+        if retry_after_s(value, 0.0) is None:
+            text = value.strip(" \t")
+            # A long word may be a credential that the relay does not know, such as one of a proxy on the way.
+            plain = all(len(word) < CREDENTIAL_LENGTH for word in text.split())
+            quoted = ascii(_without(text, withheld)[:_QUOTED_CHARACTERS]) if plain else f"{len(text)} characters"
+            return f"; Retry-After is neither seconds nor a date: {quoted}"
+    return ""
+
+
+def retry_after_s(value: str, now_epoch_s: float) -> float | None:
+    """Return the seconds that a Retry-After value asks for, 0 for a date in the past, or None if it is not valid.
+
+    It is delay-seconds or an HTTP-date (RFC 9110, section 10.2.3) in one of the three formats of section 5.6.7.
+    """
+    text = value.strip(" \t")
+    if seconds := _SECONDS.fullmatch(text):
+        return float(seconds[1])
+    date_epoch_s = _http_date_epoch_s(text, now_epoch_s)
+    return None if date_epoch_s is None else max(0.0, date_epoch_s - now_epoch_s)
+
+
+def _http_date_epoch_s(text: str, now_epoch_s: float) -> float | None:
+    date = next((found for form in _HTTP_DATES if (found := form.fullmatch(text))), None)
+    if date is None:
+        return None
+    year = int(date["year"])
+    if len(date["year"]) == 2:
+        year = _full_year(year, int(1970 + now_epoch_s / 31_556_952))
+    second = min(int(date["second"]), 59)  # a date may have a leap second, which datetime does not support
+    try:
+        moment = datetime(
+            year,
+            _MONTHS.index(date["month"]) + 1,
+            int(date["day"]),
+            int(date["hour"]),
+            int(date["minute"]),
+            second,
+            tzinfo=UTC,
+        )
+    except ValueError:  # 31 February
+        return None
+    return moment.timestamp()
+
+
+def _full_year(two_digits: int, this_year: int) -> int:
+    """Return the year with these last two digits that is less than 50 years ago and at most 50 years ahead."""
+    return this_year + (two_digits - this_year + 49) % 100 - 49
+
+
+def _status_line(answer: Answer, withheld: Iterable[str], url: str) -> str:
+    try:
+        line = f"{answer.status} {HTTPStatus(answer.status).phrase}"
+    except ValueError:
+        line = f"{answer.status}, not a standard HTTP status"
+    location = answer.headers.get("location")
+    if 300 <= answer.status <= 399 and location is not None:
+        if (differences := _differences(url, location)) is None:
+            return f"{line}, redirect to {_target(location, withheld)} not followed"
+        if not differences:
+            return f"{line}, redirect to the same URL not followed"
+        return f"{line}, redirect not followed: the new URL has {' and '.join(differences)}"
+    return line
+
+
+def _differences(url: str, location: str) -> list[str] | None:
+    """Return how a Location on the host of `url` differs from it, else None. A path or a query may be a secret."""
+    try:
+        old, new = urlsplit(url), urlsplit(urljoin(url, location))
+        if not old.hostname or new.hostname != old.hostname or new.scheme not in _PORTS:
+            return None
+        has_other_port = _port(new) != _port(old) and any(_port(each) != _PORTS.get(each.scheme) for each in (old, new))
+    except ValueError:
+        return None
+    old_path, new_path = old.path or "/", new.path or "/"
+    slashes = {f"{old_path}/": "a trailing slash", old_path.removesuffix("/"): "no trailing slash"}
+    found = (
+        (new.scheme != old.scheme, f"{new.scheme} instead of {old.scheme}"),
+        (has_other_port, f"port {_port(new)}"),
+        (new_path != old_path, slashes.get(new_path, "another path")),
+        (new.query != old.query, "another query" if new.query else "no query"),
+    )
+    return [words for differs, words in found if differs]
+
+
+def _port(url: SplitResult) -> int | None:
+    return url.port or _PORTS.get(url.scheme)
+
+
+def _target(location: str, withheld: Iterable[str]) -> str:
+    try:
+        host = urlsplit(location).hostname
+    except ValueError:
+        return "a Location that is not a URL"
+    if host is None:
+        return "another path of the same host"
+    return f"host {_without(host, withheld)}" if _HOST.fullmatch(host) else "a Location whose host is not a name"
+
+
+def _without(text: str, withheld: Iterable[str]) -> str:
+    return redacted(text.encode(errors="replace"), withheld).decode(errors="replace")
+
+
+def _one_line(text: str) -> str:
+    kept = text[:DETAIL_CHARACTERS]
+    return kept if kept.isprintable() else "".join(c if c.isprintable() else " " for c in kept)

@@ -1,0 +1,122 @@
+"""The method and the path of a job's request, by the destination's setting `requests`.
+
+Percent-encoding alone does not keep a value inside the destination's path: nginx and others decode `%2F` first, and
+resolve `..` afterwards. So a value is also refused if it would leave the path, or name a folder, at such a server.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Protocol
+from urllib.parse import quote, unquote
+
+from relay.model.delivery import ErrorClass, Fault
+from relay.model.destination import RequestForm
+from relay.rules.matching.topics import matches
+
+PING_TOPIC = "relay.ping"
+#: The request of a job that no entry of `requests` matches.
+PLAIN = RequestForm("*")
+#: A test delivery that changes nothing. Many servers know no OPTIONS, and their 405 shows as well that they answer.
+PROBE = RequestForm(PING_TOPIC, "OPTIONS", also_delivered=(405,))
+
+_NAMES = ("entity_key", "entity_id", "tenant", "database")
+_FIELD = re.compile(r"\{([^{}]*)\}")
+_LITERAL = re.compile(r"(?:[A-Za-z0-9._~!$&'()*+,;=:@/-]|%[0-9A-Fa-f]{2})*")  # RFC 3986, section 3.3
+# Servers on Windows take a backslash for a slash.
+_DOTS = re.compile(r"(?:\A|[/\\])\.\.?(?:\Z|[/\\])")
+#: Why a job has no value for a field.
+MISSING = {
+    "entity_key": "the job has no entity key",
+    "entity_id": "the job has no entity key with a colon",
+    "tenant": "the job has no tenant",
+    "database": "the job's database has no name",
+}
+
+
+class Addressed(Protocol):
+    """What a path can have of a job, claimed or not."""
+
+    @property
+    def entity_key(self) -> str | None:
+        """The job's entity key."""
+
+    @property
+    def tenant(self) -> str | None:
+        """The job's tenant."""
+
+
+def path_fault(template: str) -> str | None:
+    """Return why a text cannot be the `path` of an entry, or None if it can."""
+    if template and not template.startswith("/"):
+        return "must begin with /, since it is appended to the path of url"
+    if not set(fields_of(template)) <= set(_NAMES):
+        return "has an unknown field; the fields are {entity_key}, {entity_id}, {tenant} and {database}"
+    if "?" in template:
+        return "has a query; write that in url, and it is sent after the path"
+    if not all(map(_LITERAL.fullmatch, _FIELD.split(template)[::2])):
+        return "has a character that a path cannot have; percent-encode it"
+    if _DOTS.search(unquote(template)):
+        return "has the segment . or .., but a request must stay below url; shorten url instead"
+    return None
+
+
+def fields_of(template: str) -> list[str]:
+    """Return the names of the fields in a path."""
+    return _FIELD.findall(template)
+
+
+def by_precedence(forms: Sequence[RequestForm]) -> tuple[RequestForm, ...]:
+    """Return topics first, then patterns from the longest to `*`. The written order is lost in Helm, which sorts."""
+    return tuple(sorted(forms, key=lambda each: (each.topic.endswith("*"), -len(each.topic), each.topic)))
+
+
+def form_of(forms: Sequence[RequestForm], topic: str) -> RequestForm:
+    """Return the entry for a topic. `forms` are in the order of `by_precedence`.
+
+    No pattern applies to a test delivery, since its request may delete or overwrite. Even a POST to the URL could add
+    a document to a collection.
+    """
+    if forms and topic == PING_TOPIC:
+        return next((each for each in forms if each.topic == topic), PROBE)
+    return next((each for each in forms if matches((each.topic,), topic)), PLAIN)
+
+
+def filled(form: RequestForm, job: Addressed, database: str) -> RequestForm | Fault:
+    """Return the entry with the job's values in its path, or why one is unusable. A fault quotes no value."""
+    values = path_values(job, database)
+    parts = _FIELD.split(form.path)
+    for index, name in enumerate(parts[1::2]):
+        value = values[name]
+        if why := MISSING[name] if value is None else _value_fault(name, value):
+            return Fault(ErrorClass.PATH, f"{form.method} {form.path} was not sent: {why}")
+        parts[2 * index + 1] = quote(value or "", safe="")
+    return RequestForm(form.topic, form.method, "".join(parts), form.also_delivered, form.body, form.content_type)
+
+
+def path_values(job: Addressed, database: str) -> dict[str, str | None]:
+    """Return the value of each field that a path can have, or None."""
+    _, colon, entity_id = (job.entity_key or "").partition(":")
+    return {
+        "entity_key": job.entity_key,
+        "entity_id": entity_id if colon else None,
+        "tenant": job.tenant,
+        "database": database or None,
+    }
+
+
+def with_path(url: str, path: str) -> str:
+    """Return a URL, or the target of a request line, with `path` after its own path and before its query."""
+    if not path:
+        return url
+    before, mark, query = url.partition("?")
+    return f"{before.removesuffix('/')}{path}{mark}{query}"
+
+
+def _value_fault(name: str, value: str) -> str | None:
+    if not value:
+        return f"{{{name}}} is empty, so the path would name the whole collection"
+    if _DOTS.search(value):
+        return f"{{{name}}} is . or .., or has such a part, so the path could name a collection or leave it"
+    if value.endswith(("/", "\\")):
+        return f"{{{name}}} ends with a slash, so the path could name a collection"
+    return None

@@ -1,0 +1,269 @@
+"""How replicas divide a rate limit, whatever happens to them."""
+
+import math
+from dataclasses import dataclass, field
+
+import pytest
+from hypothesis import settings
+from hypothesis import strategies as st
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
+
+from relay.model.fleet import Peer
+from relay.rules.flow.fleet_rate_limit import ALIVE_S, BEAT_S, NO_SHARE, Share, Shares
+from tests.support.cases import long_except
+
+SHOP = "shop"
+
+
+@dataclass
+class Row:
+    """A row of outbox.replica."""
+
+    limit: float
+    seen_s: float
+    joined_s: float | None = None
+
+
+@dataclass
+class Table:
+    """The statements join.sql, beat.sql and leave.sql, by the database's clock."""
+
+    rows: dict[str, Row] = field(default_factory=dict)
+
+    def beat(self, name: str, now_s: float) -> list[Peer]:
+        """Returns the live replicas as they were before this beat; nothing if the row is missing or expired."""
+        own = self.rows.get(name)
+        if own is None or own.seen_s <= now_s - ALIVE_S:
+            return []
+        own.joined_s = joined_s = now_s if own.joined_s is None else own.joined_s
+        found = [
+            Peer(other, row.seen_s >= joined_s, {SHOP: row.limit}, {})
+            for other, row in self.rows.items()
+            if row.seen_s > now_s - ALIVE_S
+        ]
+        own.seen_s = now_s
+        return found
+
+
+@dataclass
+class Replica:
+    """One replica: `ahead_s` is how far its clock is from the database's."""
+
+    name: str
+    limit: float
+    ahead_s: float
+    next_beat_s: float
+    shares: Shares
+    current: Share = NO_SHARE
+    frozen: bool = False
+    joined: bool = False
+
+    def rate(self, now_s: float) -> float:
+        """How many requests a second it may send now."""
+        return self.current.rate_per_s if now_s + self.ahead_s < self.current.until_s else 0.0
+
+    def beat(self, table: Table, now_s: float, *, lost: bool) -> None:
+        """Send a beat. If it is `lost`, the database has executed it, but the reply never arrives."""
+        clock_s = now_s + self.ahead_s
+        self.current = self.shares.before_beat(clock_s).get(SHOP, NO_SHARE)
+        found = table.beat(self.name, now_s) if self.joined else []
+        if not found:
+            table.rows[self.name] = Row(self.limit, now_s)
+            self.joined = True
+            found = table.beat(self.name, now_s + 1e-6)
+        if lost:
+            self.next_beat_s = now_s + 0.1
+            return
+        self.current = self.shares.after_beat(clock_s, found).get(SHOP, NO_SHARE)
+        self.next_beat_s = now_s + BEAT_S
+
+
+class Fleet:
+    """Replicas that beat as they should unless they are frozen, and the sum of what they may send."""
+
+    def __init__(self) -> None:
+        self.now_s = 1e5
+        self.table = Table()
+        self.replicas: list[Replica] = []
+        self.started = 0
+
+    def start(self, limit: float, ahead_s: float = 0.0) -> Replica:
+        """Start a replica, which beats at once."""
+        self.started += 1
+        replica = Replica(f"r{self.started}", limit, ahead_s, self.now_s, Shares(f"r{self.started}"))
+        self.replicas.append(replica)
+        return replica
+
+    def wait(self, seconds: float) -> None:
+        """Let time pass; each replica beats when it is due."""
+        until_s = self.now_s + seconds
+        while due := [each for each in self.replicas if not each.frozen and each.next_beat_s <= until_s]:
+            first = min(due, key=lambda each: each.next_beat_s)
+            self.now_s = max(self.now_s, first.next_beat_s)
+            first.beat(self.table, self.now_s, lost=False)
+        self.now_s = until_s
+
+    def rates(self) -> list[float]:
+        """What each replica may send now, the lowest first."""
+        return sorted(each.rate(self.now_s) for each in self.replicas)
+
+
+def fleet(replicas: int, limit: float) -> Fleet:
+    """Replicas that have known each other for a while."""
+    found = Fleet()
+    for _ in range(replicas):
+        found.start(limit)
+        found.wait(0.7)
+    found.wait(2 * BEAT_S)
+    return found
+
+
+@pytest.mark.parametrize(("replicas", "limit", "rates"), [
+    (1, 10, [10]), (4, 10, [2.5] * 4), (4, 2.5, [0, 0, 1.25, 1.25]), (3, 0.1, [0, 0, 0.1]), (3, 1, [0, 0, 1]),
+])  # fmt: skip
+def test_equal_shares_for_at_most_one_replica_a_request_a_second(
+    replicas: int, limit: float, rates: list[float]
+) -> None:
+    assert fleet(replicas, limit).rates() == rates
+
+
+def test_a_new_replica_waits_one_beat_for_its_share() -> None:
+    found = fleet(1, 10)
+    found.start(10)
+    found.wait(BEAT_S - 0.1)
+    assert found.rates()[0] == 0
+    found.wait(1)
+    assert found.rates() == [5, 5]
+
+
+def test_replicas_that_start_together_share_within_two_beats() -> None:
+    found = Fleet()
+    for _ in range(8):
+        found.start(16)
+    found.wait(2 * BEAT_S + 0.1)
+    assert found.rates() == [2] * 8
+
+
+def test_a_killed_replicas_share_is_free_after_three_beats() -> None:
+    found = fleet(2, 10)
+    found.replicas.pop()
+    found.wait(ALIVE_S - BEAT_S - 0.1)
+    assert found.rates() == [5]
+    found.wait(2 * BEAT_S + 0.1)
+    assert found.rates() == [10]
+
+
+def test_a_replica_without_beats_for_15_s_sends_nothing() -> None:
+    found = fleet(2, 10)
+    frozen = found.replicas[0]
+    frozen.frozen = True
+    found.wait(ALIVE_S)
+    assert frozen.rate(found.now_s) == 0
+    found.wait(2 * BEAT_S)
+    frozen.frozen = False
+    frozen.next_beat_s = found.now_s
+    found.wait(0)
+    assert found.rates() == [0, 10]
+    found.wait(2 * BEAT_S)
+    assert found.rates() == [5, 5]
+
+
+def test_without_a_reply_a_share_ends_after_1_s() -> None:
+    found = fleet(2, 10)
+    for _ in range(10):
+        found.replicas[0].beat(found.table, found.now_s, lost=True)
+        found.now_s += 0.099
+    assert found.rates() == [5, 5]
+    found.now_s += 0.1
+    assert found.rates() == [0, 5]
+
+
+def test_a_deleted_table_interrupts_nothing() -> None:
+    found = fleet(3, 9)
+    found.table.rows.clear()
+    for _ in range(20):
+        found.wait(1)
+        assert found.rates() == [3, 3, 3]
+
+
+def test_the_lowest_configured_limit_counts() -> None:
+    found = fleet(2, 10)
+    found.start(6)
+    found.wait(3 * BEAT_S)
+    assert found.rates() == [2, 2, 2]
+
+
+def test_few_other_replicas_are_chosen_when_one_joins() -> None:
+    found = fleet(20, 10)
+    before = {each.name for each in found.replicas if each.rate(found.now_s)}
+    found.start(10)
+    found.wait(3 * BEAT_S)
+    after = {each.name for each in found.replicas if each.rate(found.now_s)}
+    assert len(before) == len(after) == 10
+    assert len(before - after) <= 1
+
+
+class AnyFleet(RuleBasedStateMachine):
+    """Whoever joins, stops, dies or freezes, and whatever replies are lost, the shares never exceed the limit."""
+
+    @initialize(limit=st.floats(0.001, 50))
+    def begin(self, limit: float) -> None:
+        self.limit = limit
+        self.fleet = Fleet()
+
+    @precondition(lambda self: len(self.fleet.replicas) < 12)
+    @rule(ahead_s=st.floats(-1e4, 1e4))
+    def join(self, ahead_s: float) -> None:
+        self.fleet.start(self.limit, ahead_s)
+
+    @rule(seconds=st.floats(0, 30))
+    def time_passes(self, seconds: float) -> None:
+        # In small steps, so that the invariant is checked at many moments.
+        for _ in range(10):
+            self.fleet.wait(seconds / 10)
+            self.the_limit_holds()
+
+    @precondition(lambda self: self.fleet.replicas)
+    @rule(index=st.integers(0, 11), orderly=st.booleans())
+    def end(self, index: int, *, orderly: bool) -> None:
+        replica = self.fleet.replicas[index % len(self.fleet.replicas)]
+        self.fleet.replicas.remove(replica)
+        if orderly:
+            self.fleet.table.rows.pop(replica.name, None)
+
+    @precondition(lambda self: self.fleet.replicas)
+    @rule(index=st.integers(0, 11))
+    def freeze_or_continue(self, index: int) -> None:
+        replica = self.fleet.replicas[index % len(self.fleet.replicas)]
+        replica.frozen = not replica.frozen
+        replica.next_beat_s = max(replica.next_beat_s, self.fleet.now_s)
+
+    @precondition(lambda self: self.fleet.replicas)
+    @rule(index=st.integers(0, 11))
+    def lose_a_reply(self, index: int) -> None:
+        replica = self.fleet.replicas[index % len(self.fleet.replicas)]
+        if not replica.frozen:
+            replica.beat(self.fleet.table, self.fleet.now_s, lost=True)
+
+    @invariant()
+    def the_limit_holds(self) -> None:
+        now_s = self.fleet.now_s
+        # For 1 s after a lost reply a replica may still use the share that the others saw it give up.
+        settled = [
+            each for each in self.fleet.replicas
+            if each.shares._unanswered_s is None or now_s + each.ahead_s >= each.shares._unanswered_s + 1.0
+        ]  # fmt: skip
+        total = sum(each.rate(now_s) for each in settled)
+        assert total <= self.limit * (1 + 1e-9) or math.isclose(total, self.limit)
+
+
+@pytest.mark.parametrize("histories", long_except([10, 60], 10))
+def test_any_fleet_keeps_its_limit(histories: int) -> None:
+    run_state_machine_as_test(AnyFleet, settings=settings(max_examples=histories, stateful_step_count=25))

@@ -1,0 +1,306 @@
+"""The state machine of a database, driven together with the real rules for places, flow control and the waitlist.
+
+A database is only a list of the jobs that are due. A question sees those that were there when it began.
+"""
+
+import math
+import random
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import get_args
+
+import pytest
+
+from relay.rules.databases.failure_attribution import Blame
+from relay.rules.databases.lifecycle import CHECK_S, Load, Serving, State, Work
+from relay.rules.databases.server_limits import Server
+from relay.rules.databases.waitlist import Waitlist
+from relay.rules.flow.flow_control import FlowControl
+
+STEP_S = CHECK_S
+NEVER_S = 1e9
+VISITS, RETRIES, SLOTS = 2, 1, 2
+#: How a receiver holds its jobs back: the signal and the Retry-After of an attempt, its duration, and the rate limit.
+TROUBLES = {
+    "breaker": ("failure", None, STEP_S, None),
+    "retry-after": ("failure", 8.0, STEP_S, None),
+    "rate": ("success", None, STEP_S, 2.0),
+    "slow": ("success", None, 1.0, None),
+}
+FINE = ("success", None, STEP_S, None)
+SEEDS = range(6)
+
+
+class Receiver:
+    def __init__(self, behaviour):
+        self.behaviour = behaviour
+        self.flow, self.blame = FlowControl(SLOTS, behaviour[3]), Blame()
+        self.waitlist = Waitlist(self.flow, self.blame)
+        self.attempts = 0
+
+
+@dataclass(eq=False)
+class Job:
+    receiver: Receiver
+    ends_s: float | None = None
+    done_s: float = math.inf
+
+
+class Database:
+    """Does for its machine what `ServedDatabase` does, with a random delay for each step."""
+
+    def __init__(self, world, name, sleep_after_s):
+        self.world, self.name = world, name
+        self.machine = Serving(name, world.server, sleep_after_s=sleep_after_s, visit_s=NEVER_S, grace_s=0)
+        self.jobs, self.wakings = [], 0
+        self.settled_s = self.advanced_s = -math.inf
+        self.steps = self.run()
+
+    def run(self):
+        machine, world = self.machine, self.world
+        while (state := machine.advance(world.now_s)) != "ended":
+            if state == "visiting" and (work := (yield from self.ask(waking=True))):
+                machine.visited(world.now_s, work)
+            elif state == "opening":
+                work = yield from self.ask(waking=True)
+                if work and machine.should_wake(world.now_s, work):
+                    yield from self.serve()
+                yield
+                machine.closed(world.now_s)
+            else:
+                yield
+
+    def serve(self):
+        machine, world = self.machine, self.world
+        machine.opened(world.now_s)
+        self.wakings += 1
+        while machine.state == "awake":
+            yield
+            if machine.sleeps and machine.state == "awake" and machine.check(world.now_s, self.load()):
+                machine.checked(world.now_s, self.work(self.jobs, waking=False), self.load())
+        while self.load().has_jobs:
+            yield
+        if machine.asks_again:
+            machine.begin_question(world.now_s)
+            if work := (yield from self.ask(waking=False)):
+                machine.drained(world.now_s, work)
+
+    def ask(self, *, waking):
+        seen = list(self.jobs)
+        for _ in range(self.world.rng.randint(1, 2)):
+            yield
+        if self.world.rng.random() < self.world.failures:
+            self.machine.fail(self.world.now_s, "unreachable", self.world.rng.random())
+            for each in self.world.receivers:
+                each.waitlist.leave(self.name)
+            return None
+        return self.work(seen, waking=waking) if self.machine.sleeps else Work(0.0, math.inf)
+
+    def held(self, *, waking):
+        now_s = self.world.now_s
+        return {
+            each
+            for each in self.world.receivers
+            if not (waking and self.name in each.waitlist.called)
+            and (
+                each.flow.holds_back(now_s, retry=False, backlog=bool(self.world.rivals(each)))
+                or each.waitlist.has_probe_for_other(self.name, now_s)
+                or each.waitlist.bars(self.name, now_s, self.world.rivals(each))
+            )
+        }
+
+    def work(self, jobs, *, waking):
+        wanted = {job.receiver for job in jobs if job.ends_s is None}
+        if wanted - self.held(waking=waking):
+            return Work(0.0, 0.0)
+        for each in self.world.receivers:
+            (each.waitlist.join if each in wanted else each.waitlist.leave)(self.name)
+        return Work(math.inf, NEVER_S, held=bool(wanted))
+
+    def load(self):
+        has_jobs = any(job.ends_s is not None for job in self.jobs)
+        return Load(has_jobs, self.settled_s, self.advanced_s, lambda: bool(self.held(waking=False)))
+
+    def send(self):
+        now_s = self.world.now_s
+        for job in [job for job in self.jobs if job.ends_s is None]:
+            receiver, rivals = job.receiver, self.world.rivals(job.receiver)
+            if receiver.waitlist.bars(self.name, now_s, rivals):
+                receiver.waitlist.join(self.name)
+            elif receiver.flow.free(now_s):
+                receiver.flow.take(now_s)
+                receiver.waitlist.leave(self.name)
+                receiver.attempts += 1
+                job.ends_s = now_s + receiver.behaviour[2]
+                if receiver not in self.held(waking=False):
+                    self.advanced_s = now_s
+
+    def settle(self):
+        now_s = self.world.now_s
+        for job in [job for job in self.jobs if job.ends_s is not None and job.ends_s <= now_s]:
+            receiver, (outcome, retry_after_s, took_s, _) = job.receiver, job.receiver.behaviour
+            by_job, closed = outcome == "failure" and not retry_after_s, receiver.flow.state(now_s) == "closed"
+            signal = receiver.blame.judge(self.name, outcome, now_s, 0.0, by_job=by_job, closed=closed)
+            receiver.flow.finish(signal, now_s, 0.0, retry_after_s, took_s=took_s)
+            job.ends_s, self.settled_s = None, now_s
+            if outcome == "success":
+                job.done_s = now_s
+                self.jobs.remove(job)
+
+
+class World:
+    """A replica with a healthy receiver and a troubled one. No regular visit comes. Each step checks the limits."""
+
+    def __init__(self, seed, trouble, *, count=12, max_awake=3, sleep_after_s=1.0):
+        self.rng, self.now_s, self.failures, self.max_awake = random.Random(seed), 0.0, 0.0, max_awake
+        self.server = Server(
+            visits=VISITS, retries=RETRIES, awake=max_awake, on_place=lambda _name: None, shuffle=self.rng.shuffle
+        )
+        self.healthy, self.troubled = self.receivers = Receiver(FINE), Receiver(TROUBLES[trouble])
+        self.databases = {f"db{number}": Database(self, f"db{number}", sleep_after_s) for number in range(count)}
+        self.run(5)
+
+    def insert(self, database, receiver):
+        database.jobs.append(job := Job(receiver))
+        database.machine.ask(self.now_s)
+        return job
+
+    def rivals(self, receiver):
+        return [
+            each.name
+            for each in self.databases.values()
+            if each.machine.state == "awake"
+            and (each.name not in receiver.waitlist.line or each.name in receiver.waitlist.called)
+            and any(job.receiver is receiver and job.ends_s is None for job in each.jobs)
+        ]
+
+    def count(self, *states):
+        return sum(each.machine.state in states for each in self.databases.values())
+
+    def run(self, seconds, until=lambda: False):
+        end_s = self.now_s + seconds
+        while self.now_s < end_s and not until():
+            self.now_s += STEP_S
+            for each in self.rng.sample(list(self.databases.values()), len(self.databases)):
+                each.settle()
+                next(each.steps, None)
+                if each.machine.state == "awake":
+                    each.send()
+            for receiver in self.receivers:
+                for name in receiver.waitlist.call(self.now_s, self.rivals(receiver)):
+                    self.databases[name].machine.call()
+            assert self.count("visiting") <= VISITS + RETRIES
+            if self.databases["db0"].machine.sleeps:
+                assert self.count("opening", "awake", "draining", "closing") <= self.max_awake
+
+    def is_done(self):
+        return not any(each.jobs for each in self.databases.values())
+
+
+@pytest.mark.parametrize("sleep_after_s", [0.2, 30.0, math.inf])
+@pytest.mark.parametrize("trouble", TROUBLES)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_request_is_forgotten_whatever_fails_meanwhile(seed, trouble, sleep_after_s):
+    world = World(seed, trouble, count=6, max_awake=1 + seed % 3, sleep_after_s=sleep_after_s)
+    world.failures = 0.2
+    for _ in range(40):
+        database = world.rng.choice(list(world.databases.values()))
+        if world.rng.random() < 0.1:
+            database.machine.doubt(world.now_s)
+        else:
+            world.insert(database, world.rng.choice(world.receivers))
+        world.run(world.rng.choice([0, STEP_S, STEP_S, 1.0]))
+
+    world.failures, world.troubled.behaviour = 0.0, FINE
+    world.run(200, until=world.is_done)
+
+    assert world.is_done()
+
+
+@pytest.mark.parametrize("trouble", TROUBLES)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_healthy_job_does_not_wait_for_the_turns_of_databases_that_are_held_back(seed, trouble):
+    world = World(seed, trouble)
+    first, *others = world.databases.values()
+    for database in others * 10:
+        world.insert(database, world.troubled)
+    world.run(5)
+
+    for _ in range(4):
+        job = world.insert(first, world.healthy)
+        # Half a second until a holder yields, its last request, and the questions on both sides.
+        world.run(1.5 + world.troubled.behaviour[2])
+        assert job.done_s < math.inf
+        world.run(world.rng.uniform(1, 3))
+    assert not world.is_done()
+
+
+@pytest.mark.parametrize("trouble", ["breaker", "retry-after"])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_an_outage_wakes_one_database_for_each_probe(seed, trouble):
+    world = World(seed, trouble)
+    for database in world.databases.values():
+        world.insert(database, world.troubled)
+    world.run(10)
+    wakings, attempts = sum(each.wakings for each in world.databases.values()), world.troubled.attempts
+
+    world.run(60)
+
+    probes = world.troubled.attempts - attempts
+    assert 0 < probes <= 8
+    assert sum(each.wakings for each in world.databases.values()) - wakings <= probes + 1
+    assert world.count("asleep") >= len(world.databases) - 1
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_stop_ends_every_state_and_knows_of_every_unfinished_job(seed):
+    world = World(seed, "breaker")
+    for database in world.databases.values():
+        world.insert(database, world.rng.choice(world.receivers))
+        world.run(world.rng.choice([0, STEP_S]))
+
+    for database in world.databases.values():
+        database.machine.stop()
+    world.run(1)
+
+    assert world.count("ended") == len(world.databases)
+    unfinished = [each for each in world.databases.values() if each.jobs]
+    assert unfinished
+    assert all(each.machine.knows_of_work for each in unfinished)
+
+
+def test_the_design_page_has_a_row_for_each_state():
+    page = (Path(__file__).parents[3] / "docs/design/databases.md").read_text()
+    table = page.partition("## The states of a database")[2].partition("\n## ")[0]
+
+    assert tuple(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE)) == get_args(State)
+
+
+def test_maintenance_keeps_a_database_awake_for_a_limited_time() -> None:
+    server = Server(visits=1, retries=1, awake=1, on_place=lambda _name: None, shuffle=lambda _names: None)
+    machine = Serving("", server, sleep_after_s=0.5, visit_s=NEVER_S, grace_s=0, tidying_s=10)
+    untidy, busy = Work(math.inf, NEVER_S, untidy=True), Load(is_tidy=False)
+    machine.advance(0)
+    machine.visited(0, untidy)
+    assert (machine.advance(0), machine.should_wake(0, untidy)) == ("opening", True)
+    machine.opened(0)
+    assert (machine.check(9.9, busy), machine.check(10, busy)) == (False, True)
+    machine.checked(10, untidy, busy)
+    machine.drained(10, untidy)
+    machine.closed(10)
+    assert machine.is_at_rest
+
+
+@pytest.mark.parametrize(
+    ("waiting", "probes", "expected"), [("south", 1, True), ("north", 1, False), ("south", 2, False)]
+)
+def test_only_a_database_that_has_not_failed_expects_a_second_probe(waiting, probes, expected) -> None:
+    receiver = Receiver(FINE)
+    receiver.blame.failed.add("north")
+    receiver.flow.probe()
+    for now_s in range(0, 10 * probes, 10):
+        receiver.flow.take(now_s)
+        receiver.flow.finish("failure", now_s, 0.0)
+    receiver.waitlist.join(waiting)
+    assert receiver.waitlist.expects_call(now_s) is expected

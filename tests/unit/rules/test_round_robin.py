@@ -1,0 +1,80 @@
+"""Owners take turns in a line, and new connections are admitted at the pace of their cost."""
+
+import random
+
+import pytest
+
+from relay.rules.flow.handshake_pace import MOST_IN_A_TURN, HandshakePace
+from relay.rules.flow.round_robin import EARLY_TURNS, Turns
+
+
+def line_of(*places: str) -> Turns[str]:
+    """The first letter of a place is its owner."""
+    line: Turns[str] = Turns()
+    for place in places:
+        line.add(place[0], place)
+    return line
+
+
+def test_owners_with_backlogs_get_equal_turns_however_many_places_each_has() -> None:
+    line = line_of(*(f"a{n}" for n in range(500)), *(f"b{n}" for n in range(100)))
+    served = [line.pop() for _ in range(100)]
+    assert [each[0] for each in served[-6:]] in (list("ababab"), list("bababa"))
+    assert [each for each in served if each[0] == "b"][:3] == ["b0", "b1", "b2"]
+
+
+def test_a_few_newer_jobs_pass_an_event_for_thousands_that_is_still_arriving() -> None:
+    line: Turns[str] = Turns()
+    for number in range(5_000):
+        line.add(f"tenant-{number}", f"news-{number}", due_s=1.0)
+        if number == 2_500:
+            for order in range(EARLY_TURNS + 1):
+                line.add("late", f"order-{order}", due_s=2.0)
+    served = [line.pop() for _ in range(100)]
+    assert [each for each in served if each.startswith("order")] == served[1 : 2 * EARLY_TURNS : 2]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_newcomers_at_most_double_the_wait_of_those_in_line(seed: int) -> None:
+    rng, line, served = random.Random(seed), line_of(*"abcdefgh"), set()
+    for turn in range(16):
+        for number in range(rng.randrange(4)):
+            line.add(f"new-{turn}-{number}", f"new-{turn}-{number}", due_s=turn + 1)
+        if line:
+            served.add(line.pop())
+    assert served >= set("abcdefgh")
+
+
+def test_a_discarded_place_is_not_served() -> None:
+    line = line_of("a1", "b1", "b2")
+    for place in ("a1", "a1", "b1", "c1"):
+        line.discard(place[0], place)
+    assert (len(line), line.pop(), len(line)) == (1, "b2", 0)
+
+
+def paced(cost_s: float) -> HandshakePace:
+    pace = HandshakePace()
+    for _ in range(100):
+        pace.record(cost_s)
+    return pace
+
+
+def admitted_in_ten_seconds(pace: HandshakePace, steps_waiting: int) -> int:
+    admitted = 0
+    for now_ms in range(10_000):
+        for _ in range(pace.admissible(now_ms / 1000, steps_waiting)):
+            pace.admit(now_ms / 1000)
+            admitted += 1
+    return admitted - MOST_IN_A_TURN
+
+
+@pytest.mark.parametrize(
+    ("cost_s", "steps_waiting", "admitted"),
+    [(0.001, 0, 10_000), (0.005, 0, 2_000), (0.005, 4, 1_000), (0.005, 5_000, 250), (60.0, 0, 200)],
+)
+def test_the_pace_follows_the_cost_and_the_steps_that_wait(cost_s: float, steps_waiting: int, admitted: int) -> None:
+    assert admitted_in_ten_seconds(paced(cost_s), steps_waiting) == pytest.approx(admitted, abs=2)
+
+
+def test_a_turn_serves_more_handshakes_the_longer_other_work_has_made_it() -> None:
+    assert [paced(0.001).share(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [1, 1, 3, MOST_IN_A_TURN]

@@ -1,0 +1,125 @@
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from relay.model.delivery import Answer, ErrorClass, Fault, Job, Settlement
+from relay.model.destination import Destination, RetryPolicy
+from relay.rules.outcomes.settlement import decide
+
+JOB = Job(
+    id=7,
+    destination="shop",
+    topic="order.paid",
+    entity_key="order-42",
+    idempotency_key="k",
+    content_type="application/json",
+    body=b"{}",
+    headers={},
+    attempts=1,
+    claims=1,
+)
+SHOP = Destination("shop", "https://shop.test/")
+REFUSED = Fault(ErrorClass.CONNECT, "connection refused")
+
+
+def answer(status: int, **headers: str) -> Answer:
+    return Answer(status, {name.replace("_", "-"): value for name, value in headers.items()}, b"the answer")
+
+
+def settle(job: Job, result: Answer | Fault, destination: Destination = SHOP, rng: float = 0.0) -> Settlement:
+    return decide(job, result, destination, duration_s=0.5, rng=rng, now_epoch_s=0.0)
+
+
+def test_a_delivered_job_is_done_without_a_failure() -> None:
+    assert settle(JOB, answer(204)) == Settlement(JOB, "done", answer=204)
+
+
+def test_a_failed_job_is_due_after_the_backoff_of_its_attempt() -> None:
+    settled = settle(replace(JOB, attempts=3), REFUSED)
+    assert (settled.status, settled.delay_s, settled.charged) == ("pending", 80.0, True)
+
+
+def test_a_retry_after_lengthens_the_delay() -> None:
+    assert settle(JOB, answer(503, retry_after="60")).delay_s == 60
+
+
+def test_credentials_repeated_in_an_answer_are_not_stored() -> None:
+    shop = replace(SHOP, headers=(("Authorization", "Bearer abc.def-0123456789"), ("X-Env", "live")))
+    repeated = Answer(401, {}, b'no: {"authorization": "Bearer abc.def-0123456789", "env": "live"}')
+    failure = settle(JOB, repeated, shop).failure
+    assert failure is not None
+    assert failure.response == b'no: {"authorization": "Bearer [withheld]", "env": "live"}'
+
+
+def test_a_job_is_dead_after_its_last_attempt() -> None:
+    destination = replace(SHOP, retry=RetryPolicy(max_attempts=3))
+    assert settle(replace(JOB, attempts=2), REFUSED, destination).status == "pending"
+    assert settle(replace(JOB, attempts=3), REFUSED, destination).status == "dead"
+
+
+def test_a_jobs_own_max_attempts_replaces_the_destinations() -> None:
+    assert settle(replace(JOB, attempts=12, max_attempts=13), REFUSED).status == "pending"
+    assert settle(replace(JOB, attempts=1, max_attempts=1), REFUSED).status == "dead"
+
+
+def test_a_job_beyond_its_last_attempt_is_dead_after_a_failure() -> None:
+    assert settle(replace(JOB, attempts=99), REFUSED).status == "dead"
+
+
+def test_a_permanent_status_makes_the_job_dead_at_once() -> None:
+    settled = settle(JOB, answer(422), replace(SHOP, permanent_statuses=frozenset({422})))
+    assert settled.status == "dead"
+    assert settled.failure is not None
+    assert settled.failure.detail == "422 Unprocessable Entity"
+
+
+@pytest.mark.parametrize(
+    ("on_dead", "entity_key", "blocks"),
+    [("block", "order-42", True), ("block", None, False), ("skip", "order-42", False), ("skip", None, False)],
+)
+def test_a_dead_job_blocks_its_lane_only_with_on_dead_block(
+    on_dead: str, entity_key: str | None, *, blocks: bool
+) -> None:
+    destination = replace(SHOP, on_dead=on_dead)  # type: ignore[arg-type]
+    job = replace(JOB, entity_key=entity_key, attempts=12)
+    assert settle(job, REFUSED, destination).holds_lane is blocks
+
+
+def test_a_410_is_not_charged_and_pauses_the_destination() -> None:
+    settled = settle(replace(JOB, attempts=12), answer(410))
+    assert (settled.status, settled.charged, settled.pauses, settled.delay_s) == ("pending", False, True, 5.0)
+    assert settled.failure is not None
+
+
+def test_a_failure_has_the_answers_status_body_and_duration() -> None:
+    failure = settle(JOB, answer(500)).failure
+    assert failure is not None
+    assert failure.error_class is ErrorClass.STATUS
+    assert (failure.status, failure.response, failure.duration_s) == (500, b"the answer", 0.5)
+
+
+def test_a_failure_without_an_answer_has_class_and_detail() -> None:
+    failure = settle(JOB, REFUSED).failure
+    assert failure is not None
+    assert failure.error_class is ErrorClass.CONNECT
+    assert (failure.detail, failure.status, failure.response) == ("connection refused", None, b"")
+
+
+results = st.builds(answer, st.integers(100, 599)) | st.builds(Fault, st.sampled_from(ErrorClass), st.text())
+
+
+@given(results, st.integers(1, 20), st.none() | st.integers(1, 20), st.floats(0, 1, exclude_max=True))
+def test_only_a_2xx_makes_a_job_done(
+    result: Answer | Fault, attempts: int, max_attempts: int | None, rng: float
+) -> None:
+    job = replace(JOB, attempts=attempts, max_attempts=max_attempts)
+    settled = settle(job, result, rng=rng)
+    delivered = isinstance(result, Answer) and 200 <= result.status <= 299
+    assert settled.job is job
+    assert (settled.status == "done") == delivered
+    assert (settled.failure is None) == delivered
+    assert settled.chain is False
+    assert (settled.delay_s > 0) == (settled.status == "pending")
+    assert settled.status == "dead" or not settled.holds_lane
