@@ -1,8 +1,13 @@
-"""How long a failed job waits before its next attempt."""
+"""How long to wait before the next try: a failed job by its retry policy, and anything else by a pause that doubles."""
 
 import math
 
 from relay.model.destination import RetryPolicy
+
+
+def doubled_s(last_s: float, first_s: float, longest_s: float) -> float:
+    """Returns the pause that follows one of `last_s`, which is 0 if there was none. `longest_s` prevails."""
+    return min(longest_s, max(first_s, 2 * last_s))
 
 
 def delay_s(policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float | None = None) -> float:

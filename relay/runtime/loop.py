@@ -19,6 +19,7 @@ from relay.database.connection.faults import (
 )
 from relay.errors import ShortageError
 from relay.http.resources.shortage import shortage
+from relay.rules.backoff import doubled_s
 from relay.telemetry import event, shortages
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
@@ -158,7 +159,7 @@ class Loop:
 
     def _next_pause_s(self) -> float:
         """Returns the seconds until the next try: twice the last pause, with jitter."""
-        self._pause_s = min(_LONGEST_PAUSE_S, 2 * self._pause_s or 0.1)
+        self._pause_s = doubled_s(self._pause_s, 0.1, _LONGEST_PAUSE_S)
         return self._pause_s * self._rng.uniform(0.5, 1.5)
 
 

@@ -15,6 +15,7 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import compare
 from relay.database.schema.migration import Comparison
 from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.rules.backoff import doubled_s
 from relay.telemetry import event
 
 T = TypeVar("T")
@@ -49,7 +50,7 @@ async def retried(call: Callable[[], Awaitable[T]], patience_s: float = STARTUP_
                 raise
             if not pause_s:
                 event(logging.WARNING, "database_awaited", why=str(error), for_s=patience_s)
-            pause_s = min(_LONGEST_PAUSE_S, 2 * pause_s or 0.1)
+            pause_s = doubled_s(pause_s, 0.1, _LONGEST_PAUSE_S)
             await asyncio.sleep(min(left_s, pause_s * random.uniform(0.5, 1.5)))
 
 

@@ -11,6 +11,7 @@ from typing import Generic, TypeVar
 
 from relay.identity.errors import IdentityError
 from relay.identity.token import Token
+from relay.rules.backoff import doubled_s
 
 K = TypeVar("K", bound=Hashable)
 
@@ -162,7 +163,7 @@ class Tokens(Generic[K]):
         with self._changed:
             is_first = self._fault is None
             self._calling_since_s, self._fault = math.inf, fault
-            self._pause_s = min(_LONGEST_PAUSE_S, 2 * self._pause_s or _FIRST_PAUSE_S)
+            self._pause_s = doubled_s(self._pause_s, _FIRST_PAUSE_S, _LONGEST_PAUSE_S)
             # The other keys come first next time.
             entry.renew_s = self._paused_until_s = time.monotonic() + self._pause_s
             for each in self._entries.values():

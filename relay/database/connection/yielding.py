@@ -15,6 +15,7 @@ from psycopg import errors
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
 from relay.database.statements import Parameters
+from relay.rules.backoff import doubled_s
 
 # As long as any other transaction waits for a lock.
 _PATIENCE_S = 2.0
@@ -42,7 +43,7 @@ class _Yielding(Transaction):
                 if time.monotonic() >= give_up_s:
                     raise
             await asyncio.sleep(pause_s * random.uniform(0.5, 1.5))
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+            pause_s = doubled_s(pause_s, _FIRST_PAUSE_S, _LONGEST_PAUSE_S)
 
     async def _begin(self, name: str, parameters: Parameters) -> list[Row]:
         async with contextlib.AsyncExitStack() as stack:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from relay.model.claim import FirstDue
 from relay.pipeline.claim.flag import IdleFlag
+from relay.rules.backoff import doubled_s
 from relay.rules.scans.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.05
@@ -47,7 +48,7 @@ class Polls:
             self._pause_s = 0.0
         self._first_due = first_due
         longest_s = min(self._longest_s(now_s), self._poll_s) if marked else self._longest_s(now_s)
-        self._pause_s = min(longest_s, max(_SHORTEST_PAUSE_S, 2 * self._pause_s))
+        self._pause_s = doubled_s(self._pause_s, _SHORTEST_PAUSE_S, longest_s)
         shortest_s = max(_SHORTEST_MARKED_PAUSE_S if marked else _SHORTEST_PAUSE_S, self._cooldown_s(now_s, took_s))
         self._earliest_s = now_s + shortest_s
         return max(shortest_s, min(next_due_s, self._pause_s * self._rng.uniform(0.9, 1.1)))

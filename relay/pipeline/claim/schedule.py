@@ -5,6 +5,7 @@ import random
 
 from relay.model.claim import FirstDue
 from relay.pipeline.claim.search import Search
+from relay.rules.backoff import doubled_s
 
 _SHORTEST_PAUSE_S = 0.005
 # The scout keeps reporting the jobs of a parked destination. It causes a turn only this often.
@@ -135,7 +136,7 @@ class Schedule:
         if not found and self._pause_s >= longest_s:
             self.rest()
             return
-        self._pause_s = _SHORTEST_PAUSE_S if found else min(longest_s, 2 * self._pause_s)
+        self._pause_s = _SHORTEST_PAUSE_S if found else doubled_s(self._pause_s, _SHORTEST_PAUSE_S, longest_s)
         self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
 
     def rest(self) -> None:

@@ -16,6 +16,7 @@ from relay.config.sections import ReplicaSection
 from relay.database.store.endpoints import FIRST, EndpointStore
 from relay.model.endpoint import NAME_LENGTH
 from relay.pipeline.endpoints.cache import EndpointCache
+from relay.rules.backoff import doubled_s
 from relay.rules.scans.cooldown import Cooldown
 from relay.rules.scans.lookback import Overlap
 
@@ -163,8 +164,8 @@ class EndpointScout:
         """The pause doubles while polls find nothing, unless producers send no NOTIFY."""
         if self._claims.announced:
             return self._idle_poll_s
-        doubled_s = 0.0 if found or self._claims.unannounced else 2 * self._pause_s
-        self._pause_s = min(self._poll_s, max(_SHORTEST_PAUSE_S, doubled_s))
+        last_s = 0.0 if found or self._claims.unannounced else self._pause_s
+        self._pause_s = doubled_s(last_s, _SHORTEST_PAUSE_S, self._poll_s)
         return self._pause_s
 
     async def _take_changed(self) -> bool:

@@ -2,6 +2,8 @@
 
 import math
 
+from relay.rules.backoff import doubled_s
+
 LONGEST_PAUSE_S = 3_600.0
 
 
@@ -24,4 +26,4 @@ class Refusals:
 
     def in_vain(self) -> None:
         """Record that the replacement was refused too. Any number of requests may report that."""
-        self._pause_s = min(2 * self._last_pause_s, LONGEST_PAUSE_S)
+        self._pause_s = doubled_s(self._last_pause_s, self._shortest_s, LONGEST_PAUSE_S)

@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable
 from typing import Literal, NamedTuple
 
+from relay.rules.backoff import doubled_s
 from relay.rules.databases.server_limits import Need, Server
 from relay.rules.databases.visit_schedule import Activity
 
@@ -139,7 +140,7 @@ class Serving:
         longest_s = _SHORT_PAUSE_S if in_grace else _LONG_PAUSE_S if self.sleeps else _USUAL_PAUSE_S
         if refusal == "no_room" and not (in_grace and may_be_starting):
             longest_s = _LONG_PAUSE_S
-        self._pause_s = min(longest_s, self._visit_s, 2 * self._pause_s or _FIRST_PAUSE_S)
+        self._pause_s = doubled_s(self._pause_s, _FIRST_PAUSE_S, min(longest_s, self._visit_s))
         pause_s = self._pause_s * (1.0 + rng) / 2
         self.looked_s = min(self.looked_s, now_s)
         if refusal == "duplicate":

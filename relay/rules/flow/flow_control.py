@@ -37,6 +37,7 @@ import math
 from typing import Literal
 
 from relay.model.delivery import Answer, ErrorClass, Result
+from relay.rules.backoff import doubled_s
 from relay.rules.flow.fleet_rate_limit import Share
 from relay.rules.flow.token_bucket import TokenBucket
 
@@ -316,7 +317,7 @@ class FlowControl:
     def _failed(self, now_s: float, rng: float, *, probe: bool, outage: bool) -> None:
         self._failures += 1
         if probe or (self._closed and (outage or self._failures >= FAILURES_TO_OPEN)):
-            self._open_s = min(LONGEST_OPEN_S, max(FIRST_OPEN_S, 2 * self._open_s))
+            self._open_s = doubled_s(self._open_s, FIRST_OPEN_S, LONGEST_OPEN_S)
             self._closed = False
             self._waiting = "open"
             self.since_s, self._until_s = now_s, now_s + self._open_s * (1.0 + OPEN_JITTER * rng)

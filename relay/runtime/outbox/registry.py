@@ -15,6 +15,7 @@ from relay.model.destination import Destination
 from relay.operator.destinations.missed_sync import catch_up
 from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints.catalogue import unserved
+from relay.rules.backoff import doubled_s
 from relay.runtime.process import Process
 from relay.telemetry import event
 
@@ -55,7 +56,7 @@ class RegistryKeeper:
         if settings is not self._compared:
             await report_differences(self._database, settings, destinations, self._process.skipped)
         self._compared = settings
-        self._retry_s = min(_LONGEST_RETRY_S, 2 * self._retry_s or _FIRST_RETRY_S) if self._refused_why else 0.0
+        self._retry_s = doubled_s(self._retry_s, _FIRST_RETRY_S, _LONGEST_RETRY_S) if self._refused_why else 0.0
         return self._retry_s or math.inf
 
     async def _catch_up(self, generation: int, destinations: Sequence[Destination]) -> None:

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.model.destination import RetryPolicy
-from relay.rules.backoff import delay_s
+from relay.rules.backoff import delay_s, doubled_s
 
 attempts = st.one_of(st.integers(1, 40), st.integers(1, 10**9), st.just(10**400))
 rngs = st.floats(0, 1, exclude_max=True)
@@ -71,3 +71,11 @@ def test_jitter_separates_jobs_that_failed_together() -> None:
 
 def test_the_billionth_delay_is_the_cap() -> None:
     assert delay_s(RetryPolicy(), 10**9, 0.0) == 21_600
+
+
+def test_a_pause_begins_with_the_first_and_doubles_up_to_the_longest() -> None:
+    assert [doubled_s(last_s, 1, 5) for last_s in (0, 1, 2, 4, 5)] == [1, 2, 4, 5, 5]
+
+
+def test_no_pause_is_longer_than_the_longest_even_if_the_first_is() -> None:
+    assert doubled_s(0, 1, 0.5) == 0.5
