@@ -11,6 +11,7 @@ import click
 from relay.cli.voice import remark
 from relay.config import Settings
 from relay.errors import ConfigError
+from relay.tasks import cancel
 
 if TYPE_CHECKING:
     from relay.http.senders.wake import Unwoken
@@ -49,8 +50,7 @@ async def waking(settings: Settings, *, changes: bool = True) -> AsyncIterator[N
         may_have_changed = not isinstance(error, click.Abort)
         raise
     finally:
-        repeating.cancel()
-        await asyncio.wait([repeating])
+        await cancel([repeating])
         if may_have_changed and not failures.has_given_up and (unwoken := await _wake(settings, failures)):
             failures.has_given_up |= not unwoken.is_unknown
 

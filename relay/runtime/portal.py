@@ -6,7 +6,7 @@ import logging
 import math
 import signal
 import time
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from functools import partial
 
 from relay.config import Settings
@@ -21,6 +21,7 @@ from relay.operator.several.pools import Pools
 from relay.runtime.handover import Handover
 from relay.runtime.list_faults import ListFaults
 from relay.runtime.startup import log_token_faults, open_pool, usable_schema
+from relay.tasks import running
 from relay.telemetry import event
 from relay.web.portal.app import CONNECTIONS, Portal
 from relay.web.portal.guard import Wake
@@ -48,7 +49,7 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
     handover = Handover(settings)
     try:
         async with (
-            _running(_follow(directory, settings.databases.listed.every_s)),
+            running(_follow(directory, settings.databases.listed.every_s), "portal"),
             served(settings, directory, host=host or settings.portal.host, port=port, wake=handover.pass_on),
         ):
             await stop.wait()
@@ -75,7 +76,7 @@ async def served(
     async with (
         pools.opened(),
         serve_portal(portal.application, host=host, port=port, connections=CONNECTIONS, request_s=request_s),
-        _running(on_use.run() if on_use else _forget(pools)),
+        running(on_use.run() if on_use else _forget(pools), "portal"),
     ):
         event(logging.INFO, "portal_started", host=host, port=port, url=policy.url)
         yield
@@ -88,16 +89,6 @@ def _pool(section: DatabaseSection) -> Database:
 
 def _stays_connected(section: DatabaseSection) -> bool:
     return not (section.name or section.sleeps)
-
-
-@contextlib.asynccontextmanager
-async def _running(loop: Coroutine[None, None, None]) -> AsyncIterator[None]:
-    task = asyncio.create_task(loop, name="portal")
-    try:
-        yield
-    finally:
-        task.cancel()
-        await asyncio.wait([task])
 
 
 async def _follow(directory: Directory, every_s: float) -> None:

@@ -20,9 +20,9 @@ from relay.runtime.outbox.registry import report_differences
 from relay.runtime.process import Process
 from relay.runtime.serving.database import ServedDatabase, Terms
 from relay.runtime.serving.databases import ServedDatabases
-from relay.runtime.shutdown import cancel
 from relay.runtime.sources import sources
 from relay.runtime.startup import STARTUP_S, open_pool, retried, usable_schema
+from relay.tasks import cancel
 from relay.telemetry.sources import Sources
 from relay.telemetry.tally import Gauge, Tally
 from relay.text.counts import some_of

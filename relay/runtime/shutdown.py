@@ -8,19 +8,17 @@ import contextlib
 import logging
 import time
 from collections.abc import Collection
-from typing import Any
 
 from relay.database.connection.faults import ERRORS
 from relay.pipeline.settle import Settler
 from relay.runtime.outbox.outbox import Outbox
 from relay.runtime.process import Process
+from relay.tasks import cancel, race
 from relay.telemetry import event
 
 # How long writing the last outcomes may take after the drain.
 _SETTLE_S = 8.0
 _SAMPLE_S = 1.0
-# How long the server may take to cancel a statement before its connection is closed.
-_CANCEL_S = 0.5
 
 
 async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
@@ -53,18 +51,6 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
             await outbox.maintenance.sampler.step()
             await outbox.pipeline.configured.beat.report()
 
-    task = asyncio.create_task(write(), name="last reports")
-    await asyncio.wait([task], timeout=_SAMPLE_S)
-    await cancel([task])
+    task, _ = await race(write(), asyncio.sleep(_SAMPLE_S))
     if not task.cancelled():
         task.result()
-
-
-async def cancel(tasks: Collection[asyncio.Future[Any]]) -> None:
-    """Cancels the tasks until they have ended.
-
-    After the first cancellation psycopg asks the server to cancel the statement, and waits up to 10 s. The second ends
-    that wait and closes the connection.
-    """
-    while running := [task for task in tasks if task.cancel()]:
-        await asyncio.wait(running, timeout=_CANCEL_S)

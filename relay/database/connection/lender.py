@@ -18,6 +18,7 @@ from psycopg.pq import TransactionStatus
 from psycopg_pool import AsyncConnectionPool
 
 from relay.database.connection.login import Connection
+from relay.tasks import cancel
 
 # The pool replaces an old connection only when it gets the connection back. So the lender returns all kept connections
 # to the pool this many times in their lifetime.
@@ -115,9 +116,8 @@ class Lender:
         """Closes the kept connections of a closed pool, and breaks those that do not come back soon."""
         for turn in self._line:
             turn.set()
-        if trimming := self._trimming:
-            trimming.cancel()
-            await asyncio.wait([trimming])
+        if self._trimming:
+            await cancel([self._trimming])
         await self.release()
         if self._lent:
             await _wait(self._all_back, _GRACE_S)

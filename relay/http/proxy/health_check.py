@@ -19,6 +19,7 @@ from relay.http.transport import opening
 from relay.model.delivery import Fault
 from relay.model.destination import Destination
 from relay.model.endpoint import ProxyFault
+from relay.tasks import cancel
 
 PAUSE_S = 0.5  # between two tests, however many attempts fail
 
@@ -105,8 +106,7 @@ class ProxyWatch:
     async def close(self) -> None:
         """End the tests."""
         if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
+            await cancel([self._task])
 
     async def _run(self) -> None:
         while self._wanted or self.fault is not None:

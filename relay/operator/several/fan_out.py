@@ -4,13 +4,14 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.probe import SilentError, UnreachableError, probe
 from relay.errors import DatabaseUnavailableError, OutputError, RelayError
 from relay.rules.databases.duplicates import Identities
+from relay.tasks import cancel, race
 
 T = TypeVar("T")
 
@@ -90,7 +91,7 @@ class FanOut(Generic[T]):
         try:
             await asyncio.gather(*tasks)
         finally:
-            await _cancel(*tasks)
+            await cancel(tasks)
         return {name: self._outcomes[name] for name in self._members}
 
     async def _visit(self, section: DatabaseSection, before: asyncio.Event, named: asyncio.Event) -> None:
@@ -117,7 +118,7 @@ class FanOut(Generic[T]):
             try:
                 await asyncio.wait([probing], timeout=_LAPSE_S)
             except asyncio.CancelledError:
-                await _cancel(probing)
+                await cancel([probing])
                 raise
         return await probing
 
@@ -162,14 +163,10 @@ async def _absence(section: DatabaseSection) -> UnreachableError | None:
 
 async def _unless_silent(section: DatabaseSection, work: Awaitable[T]) -> T:
     """Returns the result of `work`. Raises SilentError if the database stops answering before that."""
-    working, watching = asyncio.ensure_future(work), asyncio.create_task(_silence(section))
-    try:
-        await asyncio.wait([working, watching], return_when=asyncio.FIRST_COMPLETED)
-        if working.done():
-            return working.result()
+    working, watching = await race(work, _silence(section))
+    if not watching.cancelled() and (working.cancelled() or working.exception()):
         raise watching.result()
-    finally:
-        await _cancel(working, watching)
+    return working.result()
 
 
 async def _silence(section: DatabaseSection) -> SilentError:
@@ -180,9 +177,3 @@ async def _silence(section: DatabaseSection) -> SilentError:
             silent = 0
         elif (silent := silent + 1) == _SILENT_PROBES:
             return error
-
-
-async def _cancel(*tasks: asyncio.Future[Any]) -> None:
-    for each in tasks:
-        each.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)

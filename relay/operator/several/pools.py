@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from relay.config.sections import DatabaseSection
 from relay.database.connection.pool import Database
 from relay.operator.databases import Directory
+from relay.tasks import running
 
 _PRUNE_S = 1.0
 # How long the pool of a database that may sleep outlasts its last request. A form and the page after it share one.
@@ -62,12 +63,10 @@ class Pools:
     @contextlib.asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
         """Closes the pool of a database that leaves, so that it can be dropped, and all pools at the end."""
-        pruning = asyncio.create_task(self._prune(), name="pools")
         try:
-            yield
+            async with running(self._prune(), "pools"):
+                yield
         finally:
-            pruning.cancel()
-            await asyncio.wait([pruning])
             await asyncio.gather(*map(self._close, list(self._pools)))
 
     async def _prune(self) -> None:

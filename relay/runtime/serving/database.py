@@ -33,8 +33,9 @@ from relay.runtime.outbox.registry import RegistryKeeper
 from relay.runtime.process import Process
 from relay.runtime.serving.twins import Twins
 from relay.runtime.serving.visitor import Answer, Visitor, refuse_unusable
-from relay.runtime.shutdown import cancel, end_loops, write_last_reports
+from relay.runtime.shutdown import end_loops, write_last_reports
 from relay.runtime.startup import STARTUP_S
+from relay.tasks import race
 from relay.telemetry import event
 from relay.telemetry.log import DATABASE
 from relay.telemetry.tally import Gauge, Tally
@@ -380,20 +381,19 @@ class ServedDatabase:
 
     async def _try(self, work: Awaitable[object]) -> None:
         """Awaits `work`, and records its failure. Cancels it at `stop`, or if its answer is late."""
-        working, stopping = asyncio.ensure_future(work), asyncio.ensure_future(self._stopped.wait())
-        try:
-            while not (working.done() or stopping.done()):
-                is_question = self.machine.state in {"visiting", "opening"}
-                done, _ = await asyncio.wait(
-                    [working, stopping], timeout=ANSWER_S if is_question else None, return_when=asyncio.FIRST_COMPLETED
-                )
-                if not done and self.machine.is_late(time.monotonic()):
-                    break
-        finally:
-            await cancel([working, stopping])
+        working, _ = await race(work, self._stop_or_late_answer())
         if not working.cancelled():
             with self._failures_recorded():
                 working.result()
+
+    async def _stop_or_late_answer(self) -> None:
+        while self.machine.state in {"visiting", "opening"}:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(ANSWER_S):
+                    await self._stopped.wait()
+            if self._stopped.is_set() or self.machine.is_late(time.monotonic()):
+                return
+        await self._stopped.wait()
 
     @contextlib.contextmanager
     def _failures_recorded(self) -> Iterator[None]:

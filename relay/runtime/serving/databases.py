@@ -18,7 +18,7 @@ from relay.runtime.process import Process
 from relay.runtime.serving.database import ServedDatabase, Terms
 from relay.runtime.serving.departure import Departure
 from relay.runtime.serving.twins import Twins
-from relay.runtime.shutdown import cancel
+from relay.tasks import cancel
 
 # How long a database that leaves waits for new ones, one of which may be the same under another name.
 _SUCCESSOR_S = 5.0

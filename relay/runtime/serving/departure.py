@@ -10,8 +10,8 @@ from relay.errors import RelayError
 from relay.operator.databases import identity
 from relay.operator.destinations.registry import Destinations
 from relay.runtime.process import Process
-from relay.runtime.shutdown import cancel
 from relay.runtime.startup import open_pool
+from relay.tasks import race
 from relay.telemetry import event
 
 _COUNT_S = 5.0
@@ -29,11 +29,7 @@ class Departure:
     async def count(self, process: Process, turns: asyncio.Semaphore) -> None:
         """Asks the database, for a limited time."""
         async with turns:
-            counting = asyncio.ensure_future(self._count(process))
-            try:
-                await asyncio.wait([counting], timeout=_COUNT_S)
-            finally:
-                await cancel([counting])
+            await race(self._count(process), asyncio.sleep(_COUNT_S))
 
     def report(self, served_as: str | None) -> bool:
         """Logs the departure, and returns whether jobs may be abandoned. It may still be `served_as` another name."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from relay.operator.status.traffic import percentile
+from relay.tasks import running
 from relay.telemetry.sources import Slots
 from relay.telemetry.tally import Tally
 
@@ -50,11 +51,8 @@ class LocalState:
                 await asyncio.sleep(60)
                 self.end_minute()
 
-        task = asyncio.create_task(record(), name="minutes")
-        try:
+        async with running(record(), "minutes"):
             yield
-        finally:
-            task.cancel()
 
     def end_minute(self) -> None:
         """Begins a new minute, and forgets the oldest one."""

@@ -12,6 +12,7 @@ from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, 
 from relay.errors import RelayError
 from relay.operator.databases import Directory
 from relay.operator.several.fan_out import FanOut, Outcome
+from relay.tasks import cancel
 from relay.telemetry import event
 from relay.web.admin.database_summary import DatabaseSummary, of_outcome, troubled_first, unavailable
 
@@ -62,8 +63,7 @@ class Survey:
         """Ends the round, and drops all answers."""
         ending, self._round, self._last = self._round, None, {}
         if ending is not None:
-            ending.cancel()
-            await asyncio.wait([ending])
+            await cancel([ending])
 
     async def _guarded(self, section: DatabaseSection) -> DatabaseSummary:
         try:

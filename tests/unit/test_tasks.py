@@ -1,0 +1,79 @@
+"""No task outlives the coroutine that has started it."""
+
+import asyncio
+import contextlib
+import gc
+
+import pytest
+
+from relay.tasks import cancel, race, running
+
+
+async def for_ever() -> None:
+    await asyncio.Event().wait()
+
+
+async def answer() -> int:
+    return 42
+
+
+class Stubborn:
+    """Ignores its first cancellation, as psycopg does while it waits for a silent server."""
+
+    def __init__(self) -> None:
+        self.started, self.ignored, self.has_ended = asyncio.Event(), asyncio.Event(), False
+
+    async def run(self) -> None:
+        self.started.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await for_ever()
+        self.ignored.set()
+        try:
+            await for_ever()
+        finally:
+            self.has_ended = True
+
+
+async def test_a_task_is_cancelled_until_it_ends() -> None:
+    work = Stubborn()
+    async with running(work.run(), "stubborn"):
+        await work.started.wait()
+    assert work.has_ended
+
+
+async def test_a_caller_that_is_cancelled_too_still_ends_its_tasks() -> None:
+    work = Stubborn()
+    caller = asyncio.create_task(race(work.run(), answer()))
+    await work.ignored.wait()
+    caller.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await caller
+    assert work.has_ended
+
+
+async def test_an_error_in_place_of_the_cancellation_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    started = asyncio.Event()
+
+    async def fail() -> None:
+        started.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await for_ever()
+        raise ConnectionError
+
+    tasks = [asyncio.create_task(fail())]
+    await started.wait()
+    await cancel(tasks)
+    tasks.clear()
+    await asyncio.sleep(0)  # the event loop still holds the task
+    gc.collect()
+    assert "ConnectionError" not in caplog.text
+
+
+async def test_work_that_ends_first_keeps_its_result_and_cancels_its_rival() -> None:
+    work, rival = await race(answer(), for_ever())
+    assert (work.result(), rival.cancelled()) == (42, True)
+
+
+async def test_a_rival_that_ends_first_cancels_the_work() -> None:
+    work, rival = await race(for_ever(), answer())
+    assert (work.cancelled(), rival.result()) == (True, 42)
