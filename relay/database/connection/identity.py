@@ -46,7 +46,8 @@ class _Supplies:
         with self._lock:
             if (identity, realm) not in self._tokens:
                 report = functools.partial(self._report, identity.provider)
-                self._tokens[identity, realm] = Tokens(identity.name, _fetcher(identity, realm), report)
+                fetcher = functools.partial(_fetcher, identity, realm)
+                self._tokens[identity, realm] = Tokens(identity.name, fetcher, report)
             return self._tokens[identity, realm]
 
     def _report(self, provider: str, why: str) -> None:

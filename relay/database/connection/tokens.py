@@ -11,13 +11,12 @@ from typing import Generic, TypeVar
 
 from relay.identity.errors import IdentityError
 from relay.identity.token import Token
-from relay.rules.backoff import doubled_s
+from relay.rules.access import token_renewal
 
 K = TypeVar("K", bound=Hashable)
 
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 10.0
-# A token is not used for the last tenth of its life, or this time if that is shorter: a login takes a while.
-_MARGIN_S = 30.0
+# The server decides about a token that seems to have expired, since this machine's clock may be wrong.
+_SHORTEST_LIFETIME_S = 2.0
 
 
 @dataclass(slots=True)
@@ -31,22 +30,25 @@ class _Entry:
 
 
 class Tokens(Generic[K]):
-    """A token for each key, renewed at half of its life until nobody has asked for it for `unused_s`.
+    """A token for each key, renewed by the rule `token_renewal` until nobody has asked for it for `unused_s`.
 
-    One daemon thread calls `fetch`, so a provider that hangs holds up nothing else, not even the exit. After a failure,
-    it is left alone for some seconds, whatever the key. `on_fault` gets the first failure in a row, in that thread.
+    `fetcher` makes the function that asks the provider. Daemon threads call that, one at a time, so a provider that
+    hangs holds up nothing else, not even the exit. After a failure, the provider is left alone for some seconds,
+    whatever the key. `on_fault` gets the first failure in a row, in another thread.
     """
 
     def __init__(
         self,
         provider: str,
-        fetch: Callable[[K], Token],
+        fetcher: Callable[[], Callable[[K], Token]],
         on_fault: Callable[[str], None],
         *,
         unused_s: float = 7_200.0,
-        doubted_after_s: float = 10.0,
+        doubted_after_s: float = token_renewal.REFUSED_S,
     ) -> None:
-        self._provider, self._fetch, self._on_fault = provider, fetch, on_fault
+        self._provider, self._fetcher, self._on_fault = provider, fetcher, on_fault
+        self._fetch = fetcher()
+        self._abandoned: list[threading.Thread] = []
         self._unused_s, self._doubted_after_s = unused_s, doubted_after_s
         self._changed = threading.Condition()
         self._entries: dict[K, _Entry] = {}
@@ -84,10 +86,7 @@ class Tokens(Generic[K]):
                 return entry.value
             if ended.is_set() and self._fault:
                 raise IdentityError(self._fault)
-        raise IdentityError(
-            f"{self._provider} has not answered within {wait_s:g} s; let this process reach its token service, or "
-            "raise database.connect_timeout_s"
-        )
+        raise IdentityError(f"{self._no_answer(wait_s)}, or raise database.connect_timeout_s")
 
     def has(self, key: K) -> bool:
         """Whether `get` would return at once. If not, a token is fetched."""
@@ -114,23 +113,51 @@ class Tokens(Generic[K]):
             try:
                 threading.Thread(target=self._work, name="database tokens", daemon=True).start()
             except RuntimeError:
-                raise IdentityError(
-                    f"no thread is left to ask {self._provider}; raise the limit of processes"
-                ) from None
+                raise IdentityError(self._no_thread()) from None
             self._has_thread = True
         return entry
 
     def _work(self) -> None:
         while due := self._next_due():
             key, entry = due
-            try:
-                token = self._fetch(key)
-            except IdentityError as error:
-                self._failed(entry, str(error))
-            except Exception as error:  # noqa: BLE001 - its text may have a secret, and the thread must go on
-                self._failed(entry, f"the library of {self._provider} failed with {type(error).__name__}; upgrade it")
+            if isinstance(found := self._ask(key), Token):
+                self._fetched(entry, found)
             else:
-                self._fetched(entry, token)
+                self._failed(entry, found)
+
+    def _ask(self, key: K) -> Token | str:
+        """Returns a token, or why there is none. Leaves a call behind that hangs."""
+        self._abandoned = [each for each in self._abandoned if each.is_alive()]
+        if (hanging := len(self._abandoned)) >= token_renewal.MOST_ABANDONED:
+            return f"{hanging} requests to {self._provider} have not ended; repair its token service, and restart"
+        fetch, found = self._fetch, list[Token | str]()
+
+        def call() -> None:
+            try:
+                found.append(fetch(key))
+            except IdentityError as error:
+                found.append(str(error))
+            except BaseException as error:  # noqa: BLE001 - its text may have a secret
+                found.append(f"the library of {self._provider} failed with {type(error).__name__}; upgrade it")
+
+        thread = threading.Thread(target=call, name="database token call", daemon=True)
+        try:
+            thread.start()
+        except RuntimeError:
+            return self._no_thread()
+        thread.join(token_renewal.ABANDONED_S)
+        if found:
+            return found[0]
+        self._abandoned.append(thread)
+        # The call that hangs holds the lock of the vendor's object.
+        self._fetch = self._fetcher()
+        return self._no_answer(token_renewal.ABANDONED_S)
+
+    def _no_answer(self, within_s: float) -> str:
+        return f"{self._provider} has not answered within {within_s:g} s; let this process reach its token service"
+
+    def _no_thread(self) -> str:
+        return f"no thread is left to ask {self._provider}; raise the limit of processes"
 
     def _next_due(self) -> tuple[K, _Entry] | None:
         """Waits until a token must be fetched. Returns None if none is in use any more."""
@@ -149,12 +176,11 @@ class Tokens(Generic[K]):
             return None
 
     def _fetched(self, entry: _Entry, token: Token) -> None:
-        # The server decides about a token that seems to have expired: this machine's clock may be wrong.
-        life_s = max(token.lifetime_s, 2 * _FIRST_PAUSE_S)
+        life_s = max(token.lifetime_s, _SHORTEST_LIFETIME_S)
         with self._changed:
             entry.value, entry.fetched_s = token.value, time.monotonic()
-            entry.renew_s = entry.fetched_s + life_s / 2
-            entry.expires_s = entry.fetched_s + life_s - min(_MARGIN_S, life_s / 10)
+            entry.renew_s = entry.fetched_s + token_renewal.renewed_after_s(life_s)
+            entry.expires_s = entry.fetched_s + token_renewal.usable_s(life_s)
             self._calling_since_s, self._fault, self._pause_s = math.inf, None, 0.0
             for wake in entry.waiters:
                 wake()
@@ -163,7 +189,7 @@ class Tokens(Generic[K]):
         with self._changed:
             is_first = self._fault is None
             self._calling_since_s, self._fault = math.inf, fault
-            self._pause_s = doubled_s(self._pause_s, _FIRST_PAUSE_S, _LONGEST_PAUSE_S)
+            self._pause_s = token_renewal.next_pause_s(self._pause_s)
             # The other keys come first next time.
             entry.renew_s = self._paused_until_s = time.monotonic() + self._pause_s
             for each in self._entries.values():

@@ -1,11 +1,11 @@
 """The one place where a request gets what the setting `auth` asks for, before it is serialised.
 
-| `auth`        | the credential comes from          | the request gets                             |
-|---------------|------------------------------------|----------------------------------------------|
-| bearer, basic | the configuration                  | Authorization                                |
-| oauth2        | `relay.http.auth.oauth2`                | Authorization with a bearer token            |
-| google, azure | `relay.http.auth.cloud_identities`            | Authorization with a bearer token            |
-| aws           | `relay.http.auth.cloud_identities`            | a signature of method, URL, headers and body |
+| `auth`        | the credential comes from | the request gets                             |
+|---------------|---------------------------|----------------------------------------------|
+| bearer, basic | the configuration         | Authorization                                |
+| oauth2        | `oauth2.py`               | Authorization with a bearer token            |
+| google, azure | `cloud_identities.py`     | Authorization with a bearer token            |
+| aws           | `cloud_identities.py`     | a signature of method, URL, headers and body |
 """
 
 import asyncio

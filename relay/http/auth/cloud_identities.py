@@ -13,15 +13,10 @@ from relay.identity.azure import Azure
 from relay.identity.errors import IdentityError
 from relay.identity.google import Google
 from relay.model.destination import AwsIdentity, AzureIdentity, Cloud, GoogleIdentity, Identity
+from relay.rules.access import token_renewal
 
 #: How many calls to one cloud run at a time. Each cloud has its own, so one that hangs delays no other.
 MOST_THREADS = 16
-#: A call cannot be cancelled. After this time it is left behind, and the next one starts afresh.
-ABANDONED_S = 60.0
-#: How many calls for one identity may hang at a time. There is no further one until one of them ends.
-MOST_ABANDONED = 3
-# A credential is not used in its last seconds, at most a tenth of its lifetime, so that it does not expire on the way.
-_MARGIN_S = 30.0
 
 _LACKING: dict[Cloud, str] = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
 
@@ -87,15 +82,15 @@ class IdentityProvider:
     async def fetch(self) -> _Fetched:
         """Return a new credential, or why there is none. Raises ShortageError."""
         self._abandoned = [each for each in self._abandoned if not each.done()]
-        if len(self._abandoned) >= MOST_ABANDONED:
-            return f"{MOST_ABANDONED} requests for them have not ended: repair their source, and restart the replica"
+        if (hanging := len(self._abandoned)) >= token_renewal.MOST_ABANDONED:
+            return f"{hanging} requests for them have not ended: repair their source, and restart the replica"
         outcome = await self._vendors.start(self._identity)
-        await asyncio.wait([outcome], timeout=ABANDONED_S)
+        await asyncio.wait([outcome], timeout=token_renewal.ABANDONED_S)
         if outcome.done():
             return outcome.result()
         self._abandoned.append(outcome)
         self._vendors.forget(self._identity)
-        return f"no response within {ABANDONED_S:g} s"
+        return f"no response within {token_renewal.ABANDONED_S:g} s"
 
     def close(self) -> None:
         """It has no connections of the replica."""
@@ -117,17 +112,13 @@ def _fetch(vendor: Any, identity: Identity) -> _Fetched:
         if isinstance(identity, AwsIdentity):
             signer = vendor.signer(identity.service)
             # AWS answers 403 to a missing permission too, and botocore would return the same credentials.
-            return Issued(signer, _usable_s(signer.lifetime_s))
+            return Issued(signer, signer.lifetime_s)
         if isinstance(identity, GoogleIdentity):
             token = vendor.id_token(identity.audience)
         else:
             token = vendor.token(identity.scope)
-        return Issued(token.value, _usable_s(token.lifetime_s), (401,))
+        return Issued(token.value, token.lifetime_s, (401,))
     except IdentityError as error:
         return str(error)
     except BaseException as error:  # noqa: BLE001 - requests wait for an outcome; the error's text may quote a token
         return f"{type(error).__name__} in the vendor's library"
-
-
-def _usable_s(lifetime_s: float) -> float:
-    return lifetime_s - min(_MARGIN_S, lifetime_s / 10)

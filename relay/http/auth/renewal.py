@@ -8,14 +8,8 @@ from typing import Any, Generic, Protocol, TypeVar
 from relay.errors import ShortageError, UnsentError
 from relay.http.resources.cpu_wait import Wait
 from relay.model.delivery import ErrorClass, Fault
+from relay.rules.access import token_renewal
 from relay.rules.access.token_refusals import Refusals
-
-RENEWED_AT = 0.8  # share of a credential's lifetime after which the next one is fetched
-RETRY_S = 5.0  # pause before another try to renew a credential that is still valid
-# A receiver may refuse every credential; then a refusal leads to a new one only after at least this time.
-REFUSED_S = 10.0
-# A credential without a lifetime is renewed at this age, since a receiver may refuse an expired one with any status.
-UNKNOWN_RENEWED_S = 3_600.0
 
 _T = TypeVar("_T")
 _T_co = TypeVar("_T_co", covariant=True)
@@ -58,7 +52,8 @@ class Renewal(Generic[_T]):
         self._fetching: asyncio.Task[_T | Fault | ShortageError | UnsentError] | None = None
         self._issued: Issued[_T] | None = None
         self._expires_s = self._renew_s = -math.inf
-        self._refusals = Refusals(REFUSED_S)
+        self._pause_s = 0.0
+        self._refusals = Refusals(token_renewal.REFUSED_S)
 
     def valid(self) -> _T | None:
         """Return the credential if there is a valid one, and begin to fetch the next one if that is due."""
@@ -117,16 +112,22 @@ class Renewal(Generic[_T]):
             found = await self.provider.fetch()
         except (ShortageError, UnsentError) as ours:
             # It is returned, since nobody awaits the renewal of a credential that is still valid.
-            self._renew_s = began_s + RETRY_S
+            self._pause()
             return ours
         finally:
             self._fetching = None
         if isinstance(found, str):
-            self._renew_s = began_s + RETRY_S
+            self._pause()
             return self._fault(found)
-        self._issued, self._expires_s = found, began_s + found.lifetime_s
-        self._renew_s = began_s + (RENEWED_AT * found.lifetime_s if found.lifetime_s < math.inf else UNKNOWN_RENEWED_S)
+        self._issued, self._pause_s = found, 0.0
+        self._renew_s = began_s + token_renewal.renewed_after_s(found.lifetime_s)
+        self._expires_s = began_s + token_renewal.usable_s(found.lifetime_s)
         return found.credential
+
+    def _pause(self) -> None:
+        """Postpone the next renewal. A request that has no valid credential does not wait for that."""
+        self._pause_s = token_renewal.next_pause_s(self._pause_s)
+        self._renew_s = self._loop.time() + self._pause_s
 
     def _fault(self, why: str) -> Fault:
         return Fault(ErrorClass.TOKEN, f"{self.provider.lacking}: {why}")

@@ -10,8 +10,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from relay.database.connection.identity import _Supplies
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
+from relay.model.login import DatabaseIdentity
+from relay.rules.access import token_renewal
 from tests.release.identity.cloud_database import REMOTE, CloudDatabase, cloud_database, signed_for
 from tests.release.identity.stand_ins import POD_TOKEN, REGION, AwsStandIn, GoogleStandIn, StandIn
 from tests.support.endpoints import KEY, SECTION
@@ -343,3 +346,25 @@ async def test_the_charts_scripts_log_in(google: GoogleStandIn, relay: Relay, se
         )
         assert words in done.stdout, done.stderr
     assert await replica.stop() == 0
+
+
+async def test_a_call_that_never_ends_is_left_behind_for_a_new_one(
+    aws: AwsStandIn, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first call keeps the lock of its botocore object, so the next one needs another object."""
+    hangs = tmp_path / "hangs"
+    script = f"mkdir {hangs} && while test -e {hangs}; do sleep 0.05; done"
+    (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")
+    tokens = _Supplies().of(DatabaseIdentity("aws", PATIENCE_S, None, None), REGION)
+    key = RDS, 5432, "relay"
+    monkeypatch.setattr(token_renewal, "ABANDONED_S", 3.0)
+    try:
+        with monkeypatch.context() as patch:
+            patch.setenv("AWS_CONFIG_FILE", str(tmp_path / "profile"))
+            patch.delenv("AWS_WEB_IDENTITY_TOKEN_FILE")
+            assert not tokens.has(key)
+            await eventually(hangs.exists)
+        await eventually(lambda: tokens.has(key))
+        assert aws.issued
+    finally:
+        hangs.rmdir()

@@ -6,10 +6,11 @@ import threading
 import pytest
 from aiohttp import web
 
-from relay.http.auth import cloud_identities, renewal
+from relay.http.auth import cloud_identities
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, AzureIdentity, Destination, GoogleIdentity
+from relay.rules.access import token_renewal
 from tests.support.receiver import accept
 
 GOOGLE = GoogleIdentity("https://shop.example")
@@ -32,7 +33,7 @@ def threads():
 
 
 async def test_a_token_is_renewed_ahead_of_time_while_requests_use_the_old_one(send, google, receiver, monkeypatch):
-    monkeypatch.setattr(renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
     assert await send(GOOGLE) == 204
     with google.slow():
         assert await asyncio.gather(*(send(GOOGLE) for _ in range(20))) == [204] * 20
@@ -44,14 +45,14 @@ async def test_a_token_is_renewed_ahead_of_time_while_requests_use_the_old_one(s
 
 
 async def test_signatures_move_to_new_credentials(send, aws, receiver, monkeypatch):
-    monkeypatch.setattr(renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
     aws.lifetime_s = 50  # so short that botocore renews them whenever it is asked
     while len({each.headers["X-Amz-Security-Token"] for each in receiver.arrivals}) < 2:
         assert await send(AwsIdentity("lambda")) == 204
 
 
 async def test_an_outage_shorter_than_the_token_delays_nothing(send, google, monkeypatch):
-    monkeypatch.setattr(renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
     assert await send(GOOGLE) == 204
     google.answer = 404, ""
     while len(google.calls) < 2:
@@ -100,17 +101,17 @@ async def test_a_call_that_never_ends_is_left_behind_a_few_times(send, aws, tmp_
     (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")
     identity = AwsIdentity("lambda")
     with monkeypatch.context() as patch:
-        patch.setattr(cloud_identities, "ABANDONED_S", 0.2)
+        patch.setattr(token_renewal, "ABANDONED_S", 0.2)
         patch.setenv("AWS_CONFIG_FILE", str(tmp_path / "profile"))
         patch.delenv("AWS_WEB_IDENTITY_TOKEN_FILE")
         try:
-            found = [await send(identity) for _ in range(cloud_identities.MOST_ABANDONED + 2)]
-            while not started.exists() or len(started.read_text()) < cloud_identities.MOST_ABANDONED:
+            found = [await send(identity) for _ in range(token_renewal.MOST_ABANDONED + 2)]
+            while not started.exists() or len(started.read_text()) < token_renewal.MOST_ABANDONED:
                 await asyncio.sleep(0.02)
         finally:
             hangs.unlink()
-    assert ["have not ended" in each for each in found] == [False] * cloud_identities.MOST_ABANDONED + [True] * 2
+    assert ["have not ended" in each for each in found] == [False] * token_renewal.MOST_ABANDONED + [True] * 2
     while await send(identity) != 204:
         await asyncio.sleep(0.02)
-    assert len(started.read_text()) == cloud_identities.MOST_ABANDONED
+    assert len(started.read_text()) == token_renewal.MOST_ABANDONED
     assert aws.issued

@@ -11,9 +11,9 @@ import trustme
 from aiohttp import web
 
 from relay.errors import ExpiredError
-from relay.http.auth import renewal
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
+from relay.rules.access import token_renewal
 from tests.support.receiver import Arrival, Connection, receiving, status
 from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET
@@ -67,7 +67,7 @@ async def test_a_token_is_renewed_before_it_expires(oauth: Setting) -> None:
 async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
     oauth: Setting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
     assert outcome(await oauth.send()) == DELIVERED
     never = asyncio.Event()
 
@@ -84,7 +84,8 @@ async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
 
 
 async def test_a_failed_renewal_is_not_repeated_at_once(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "FIRST_PAUSE_S", token_renewal.LONGEST_PAUSE_S)
     assert outcome(await oauth.send()) == DELIVERED
     oauth.identity.answer = status(503)
     await oauth.send()
@@ -112,7 +113,7 @@ async def test_a_refused_token_leads_to_one_more_request(oauth: Setting) -> None
 
 
 async def test_new_tokens_that_are_refused_too_become_rarer(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(renewal, "REFUSED_S", 1e-6)
+    monkeypatch.setattr(token_renewal, "REFUSED_S", 1e-6)
     oauth.receiver.answer = status(401)
     assert {outcome(await oauth.send()) for _ in range(50)} == {401}
     # After 32 doublings, the pause is an hour.

@@ -7,8 +7,8 @@ from urllib.parse import parse_qs
 import pytest
 from aiohttp import web
 
-from relay.http.auth import renewal
 from relay.http.senders.sender import Sender
+from relay.rules.access import token_renewal
 from tests.support.receiver import Arrival, Receiver, status
 from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET
@@ -109,7 +109,7 @@ async def test_a_receiver_that_always_answers_403_costs_one_more_token(oauth: Se
 async def test_a_token_without_a_lifetime_is_renewed_whatever_the_receiver_answers(
     oauth: Setting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(renewal, "UNKNOWN_RENEWED_S", 0.0)
+    monkeypatch.setattr(token_renewal, "UNKNOWN_RENEWED_S", 0.0)
     expire_with(oauth, 400)
     assert outcome(await oauth.send()) == 400
     assert DELIVERED in [outcome(await oauth.send()) for _ in range(20)]

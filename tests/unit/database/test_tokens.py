@@ -9,6 +9,7 @@ import pytest
 from relay.database.connection.tokens import Tokens
 from relay.identity.errors import IdentityError
 from relay.identity.token import Token
+from relay.rules.access import token_renewal
 
 HOUR_S, PATIENCE_S = 3_600, 30
 
@@ -20,7 +21,7 @@ class Provider:
         self.calls, self.faults, self.answers = queue.Queue(), queue.Queue(), queue.Queue()
         for each in answers:
             self.answers.put(each)
-        self.tokens = Tokens("Cloud", self._fetch, self.faults.put, **options)
+        self.tokens = Tokens("Cloud", lambda: self._fetch, self.faults.put, **options)
 
     def _fetch(self, key):
         self.calls.put((key, threading.current_thread()))
@@ -85,9 +86,36 @@ async def test_the_text_of_an_unexpected_error_is_withheld():
 
 
 async def test_a_token_that_nobody_asks_for_is_dropped_with_its_thread():
-    provider = Provider(Token("one", 2), Token("two", HOUR_S), unused_s=0.5)
-    await provider.get()
-    _, thread = await provider.called()
+    provider = Provider(unused_s=0.5)
+    before = set(threading.enumerate())
+    getting = asyncio.create_task(provider.get())
+    await provider.called()
+    [thread] = [each for each in set(threading.enumerate()) - before if each.name == "database tokens"]
+    provider.answers.put(Token("one", 2))
+    provider.answers.put(Token("two", HOUR_S))
+    await getting
     await asyncio.to_thread(thread.join, PATIENCE_S)
     assert (thread.is_alive(), provider.calls.empty()) == (False, True)
     assert await provider.get() == "two"
+
+
+async def test_a_call_that_hangs_is_left_behind_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(token_renewal, "ABANDONED_S", 0.01)
+    provider = Provider()
+    assert not provider.tokens.has("a")
+    (_, first), (_, second) = await provider.called(), await provider.called()
+    assert first is not second
+    assert provider.faults.get_nowait().startswith("Cloud has not answered within 0.01 s;")
+
+
+async def test_only_a_few_calls_hang_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(token_renewal, "ABANDONED_S", 0.01)
+    monkeypatch.setattr(token_renewal, "FIRST_PAUSE_S", 0.01)
+    provider, fault = Provider(), ""
+    async with asyncio.timeout(PATIENCE_S):
+        while "have not ended" not in fault:
+            with pytest.raises(IdentityError) as raised:
+                await provider.get()
+            fault = str(raised.value)
+            await asyncio.sleep(0)  # a failure during the pause is raised without a wait
+    assert provider.calls.qsize() == token_renewal.MOST_ABANDONED
