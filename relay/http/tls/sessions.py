@@ -6,7 +6,9 @@ import sys
 import time
 from collections import OrderedDict
 from collections.abc import Container
-from typing import Any, NamedTuple
+from typing import NamedTuple
+
+from relay.http.tls.certificate import expiry_epoch_s
 
 #: Earlier versions of Python leak 6 KiB each time a session is read (gh-116810), so nothing is resumed there.
 SUPPORTED = sys.version_info >= (3, 13, 1) or (3, 12, 7) <= sys.version_info < (3, 13)
@@ -27,17 +29,23 @@ class Verification:
 
     def __init__(self, tls: ssl.SSLObject) -> None:
         self._at_epoch_s = time.time()
-        # The public method, new in Python 3.13, returns bytes that the standard library cannot parse.
-        self._chain: list[Any] = tls._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # noqa: SLF001
+        self._chain = _verified_chain(tls)
 
     @functools.cached_property
     def until_epoch_s(self) -> float:
         """When a full handshake is due again. It is read late, since most hosts get no second connection in time."""
-        expiries = (ssl.cert_time_to_seconds(each.get_info()["notAfter"]) for each in self._chain)
         try:
-            return min(self._at_epoch_s + VERIFIED_S, *expiries)
-        except (ssl.SSLError, ValueError):  # Python cannot decode every field that OpenSSL accepts
+            return min(self._at_epoch_s + VERIFIED_S, *map(expiry_epoch_s, self._chain))
+        except ValueError:  # OpenSSL also accepts some encodings that are not DER
             return self._at_epoch_s
+
+
+def _verified_chain(tls: ssl.SSLObject) -> list[bytes]:
+    if sys.version_info >= (3, 13):
+        return tls.get_verified_chain()
+    # Earlier versions have the method only under a private name. They get security fixes alone, so it stays.
+    chain = tls._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # noqa: SLF001
+    return [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain]
 
 
 class Session(NamedTuple):
