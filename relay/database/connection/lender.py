@@ -47,10 +47,17 @@ class Lender:
     """
 
     def __init__(
-        self, pool: AsyncConnectionPool[Connection], *, idle_s: float, frugal: bool = False, warm_up_s: float = 0.0
+        self,
+        pool: AsyncConnectionPool[Connection],
+        *,
+        idle_s: float,
+        max_age_s: float = math.inf,
+        frugal: bool = False,
+        warm_up_s: float = 0.0,
     ) -> None:
         self._pool = pool
         self._idle_s = idle_s
+        self._max_age_s = max_age_s
         self._frugal = frugal
         self._warms_up = warm_up_s > 0
         self._warm_s = time.monotonic() + warm_up_s
@@ -156,7 +163,7 @@ class Lender:
         self._trimming = None
 
     async def _usable(self) -> Connection:
-        if time.monotonic() - self._checked_s > self._pool.max_lifetime / _CHECKS_OF_AGE:
+        if time.monotonic() - self._checked_s > self._max_age_s / _CHECKS_OF_AGE:
             self._checked_s = time.monotonic()
             for _ in range(self.stats()["pool_available"]):
                 await self._to_pool(await self._take())

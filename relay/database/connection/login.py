@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import logging
+import random
+import time
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
@@ -24,6 +26,7 @@ Dsn = str | Callable[[], str]
 C = TypeVar("C")
 
 # A replica that stops cancels a statement twice on purpose, if the server is slow to end it. psycopg warns of that.
+# Only its text tells this warning from the others; see docs/design/libraries.md.
 logging.getLogger("psycopg").addFilter(lambda record: not str(record.msg).startswith("query cancellation interrupted"))
 
 
@@ -99,6 +102,10 @@ class Connection(AsyncConnection[Any]):
     #: Whether the connection is direct, without a pooler; None before its first use.
     direct: bool | None = None
 
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._opened_s, self._ageing = time.monotonic(), random.uniform(1.0, 1.05)
+
     @classmethod
     async def connect(  # type: ignore[override]
         cls, _conninfo: str = "", *, login: Login, on_event_lost: Callable[[str], None] | None = None, **options: Any
@@ -129,6 +136,10 @@ class Connection(AsyncConnection[Any]):
                 await _set_transaction_mode(connection)
                 return connection
         raise errors.InvalidPassword(login.refusal or "")
+
+    def age_s(self) -> float:
+        """Returns its age, overstated by up to 5 %, so that connections that began together do not end together."""
+        return (time.monotonic() - self._opened_s) * self._ageing
 
     async def cancel_safe(self, *, timeout: float = 30.0) -> None:
         """Cancels the current statement, as psycopg does for a cancelled task.

@@ -107,7 +107,7 @@ class Database:
             max_idle=idle_s / _CLOSED_IN_IDLE_TIME,
             timeout=connect_timeout_s,
             reconnect_timeout=connect_timeout_s,
-            max_lifetime=connection_max_age_s,
+            max_age_s=connection_max_age_s,
             configure=partial(_configure, prepare=prepared_statements),
             name=name,
             options={
@@ -124,7 +124,9 @@ class Database:
                 "tcp_user_timeout": 30_000,
             },
         )
-        self._lender = Lender(self._pool, idle_s=idle_s, frugal=frugal, warm_up_s=warm_up_s)
+        self._lender = Lender(
+            self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, frugal=frugal, warm_up_s=warm_up_s
+        )
 
     async def __aenter__(self) -> Self:
         await self._pool.open()

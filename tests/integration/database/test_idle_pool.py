@@ -33,6 +33,11 @@ async def test_the_first_borrower_waits_for_the_connection_that_is_being_opened(
         assert pool.pool()["pool_size"] == 1
 
 
+async def test_a_pool_reports_its_limit_before_it_may_grow(database: str) -> None:
+    async with Database(database, name="lent", pool_size=SIZE) as pool:
+        assert pool.pool()["pool_max"] == SIZE
+
+
 async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
     used: set[int] = set()
 
