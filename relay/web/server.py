@@ -90,7 +90,10 @@ def _listen(host: str, port: int, section: str) -> socket.socket:
 
 
 class _BoundedProtocol(H11Protocol):
-    """uvicorn alone accepts any number of connections, and waits for ever for the end of a request."""
+    """uvicorn alone accepts any number of connections, and waits for ever for the end of a request.
+
+    uvicorn does not document the members of its protocol; see docs/design/libraries.md.
+    """
 
     most: int
     limit_s: float

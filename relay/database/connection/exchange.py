@@ -1,7 +1,8 @@
 """Sends statements and reads their rows in one round trip, with libpq's pipeline mode.
 
-psycopg converts the values, and waits for the socket. Its cursors and pipelines are not used: they take twice the CPU
-time, and they send each statement in a packet of its own.
+psycopg converts the values, and waits for the socket. Its cursors and pipelines are not used: they take more CPU
+time, and they send each statement in a packet of its own. So this module needs names that psycopg does not document;
+docs/design/libraries.md has the gain.
 """
 
 import hashlib
