@@ -24,6 +24,9 @@ CREATE TRIGGER zz_blocked AFTER UPDATE ON outbox.job
     EXECUTE FUNCTION chaos.change('relay.entity.blocked');
 CREATE TRIGGER zz_operation AFTER INSERT ON outbox.operation
     FOR EACH ROW EXECUTE FUNCTION chaos.change('relay.operation');
+CREATE TRIGGER zz_replayed AFTER UPDATE ON outbox.replay
+    FOR EACH ROW WHEN (OLD.ended_at IS NULL AND NEW.ended_at IS NOT NULL)
+    EXECUTE FUNCTION chaos.change('relay.replay.finished');
 CREATE TRIGGER zz_paused AFTER UPDATE ON outbox.destination
     FOR EACH ROW WHEN (OLD.paused_at IS NULL AND NEW.paused_at IS NOT NULL)
     EXECUTE FUNCTION chaos.change('relay.destination.paused');

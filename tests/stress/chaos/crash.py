@@ -13,7 +13,8 @@ from datetime import UTC, datetime
 from psycopg import AsyncConnection
 
 from relay.errors import RelayError
-from tests.stress.chaos.databases import Blow, Member
+from tests.stress.chaos.databases import Member
+from tests.stress.chaos.oracle import Blow
 from tests.stress.chaos.outages import signal_all
 from tests.stress.chaos.producers import INSERT, LOCK, LOCKED
 from tests.stress.chaos.receiver import Receiver
@@ -66,6 +67,7 @@ async def crash(members: Sequence[Member], receiver: Receiver, rng: random.Rando
         os.kill(writer, signal.SIGSTOP)
         await asyncio.sleep(rng.uniform(0.2, 1.5))
         await _insert(connection, rng)
+        members[0].wake()
         look = await _last_look(connection)
         kill(postgres)
     killed_s = time.monotonic()

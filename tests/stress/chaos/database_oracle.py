@@ -73,10 +73,10 @@ def judge_slots(arrivals: Sequence[Arrival], max_in_flight: int, verdict: Verdic
     ]
 
 
-def unseen(served: Sequence[str], pages: Sequence[Page]) -> list[str]:
+def unseen(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = KINDS) -> list[str]:
     """Returns a sentence for each kind of page that has never shown anything of a database."""
     sentences = []
-    for name, kind in product(served, KINDS):
+    for name, kind in product(served, kinds):
         asked = [page for page in pages if (page.database, page.kind) == (name, kind)]
         if not any(name in page.marks for page in asked):
             sentences.append(f"the {kind} shows nothing of {name}, and answers {sorted({p.status for p in asked})}")

@@ -1,88 +1,166 @@
 """The servers of a run, their databases, and the application that works in each."""
 
 import asyncio
+import random
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from datetime import datetime
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any
 
 from psycopg import AsyncConnection
+from psycopg.conninfo import make_conninfo
 
 from relay.database.schema.migrate import migrate
-from tests.stress.chaos import tenants
+from tests.stress.chaos import captures, tenants
+from tests.stress.chaos.canaries import Canaries
+from tests.stress.chaos.installation import Installation
+from tests.stress.chaos.liveness import Journal
+from tests.stress.chaos.oracle import Blow
 from tests.stress.chaos.producers import LOCKED, LOOSE, Producer, RuledProducer
 from tests.stress.chaos.sampler import Sampler
 from tests.support.postgres import Postgres
 
+#: The logins of replicas and commands, and of LISTEN, for which a pooler keeps the session.
+LOGIN, LISTENER = "relay", "listener"
 _TEMPLATE = "template"
-
-
-class Blow(NamedTuple):
-    """A time in which the replicas whose names are LIKE `replicas` could not write their outcomes.
-
-    `sent` are the jobs that were in flight as the receiver saw it, for a crash that may have forgotten their claims.
-    """
-
-    replicas: str
-    began: datetime
-    ended: datetime
-    sent: frozenset[int] = frozenset()
+# The producers of several databases rest after each step, so that the load stays below that of a single one.
+_REST_S, _REST_OF_SEVERAL_S = 0.05, 0.6
 
 
 @dataclass
 class Server:
-    """A PostgreSQL. Whoever holds `turn` injects a fault, or needs the server without one."""
+    """A PostgreSQL, which the relay reaches at `port`: its own, or that of its pooler.
+
+    Whoever holds `turn` injects a fault, or needs the server without one.
+    """
 
     postgres: Postgres
+    port: int
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    async def prepare(self) -> None:
-        """Makes the template of its databases: migrated, with the oracle's tables, and not synced."""
+    def dsn(self, dbname: str, user: str = LOGIN) -> str:
+        """The connection string of the relay."""
+        return f"postgresql://{user}@127.0.0.1:{self.port}/{dbname}"
+
+    async def prepare(self, installation: Installation) -> None:
+        """Makes the logins, and the template of its databases: migrated, with the oracle's tables, and not synced."""
         dsn = self.postgres.create_database(_TEMPLATE)
-        await migrate(dsn, endpoints=True)
-        async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-            for file in ("history.sql", "changes.sql", "tenants.sql"):
-                await connection.execute((Path(__file__).parent / file).read_bytes())
-            for key in LOCKED + LOOSE:
-                await connection.execute(b"INSERT INTO chaos.entity VALUES (%s)", (key,))
+        owner = make_conninfo(dsn, user=LOGIN) if installation.has("one_login") else dsn
+        await _execute(dsn, f"CREATE ROLE {LOGIN} LOGIN; CREATE ROLE {LISTENER} LOGIN IN ROLE {LOGIN}".encode())
+        if installation.has("one_login"):
+            await _execute(dsn, f"ALTER DATABASE {_TEMPLATE} OWNER TO {LOGIN}".encode())
+        await migrate(owner, endpoints=installation.has("endpoints"))
+        if not installation.has("one_login"):
+            await _execute(dsn, f"GRANT outbox_relay TO {LOGIN}".encode())
+        if installation.has("captures"):
+            await _execute(owner, captures.SET_UP)
+        for file in ("history.sql", "changes.sql", "tenants.sql"):
+            await _execute(dsn, (Path(__file__).parent / file).read_bytes())
+        await _execute(dsn, b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", LOCKED + LOOSE)
+
+
+async def _execute(dsn: str, statement: bytes, *parameters: object) -> None:
+    async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
+        await connection.execute(statement, parameters or None)
 
 
 class Member:
-    """A database with its producers. A single one has the name "".
+    """A database with its application. A single one has the name "", and a `quiet` one has only canaries.
 
-    With several there are two producers of plain jobs instead of four, and all rest for `rest_s` after each step.
+    `wake` sends a wake request for the database of this name, and returns its status.
     """
 
-    def __init__(self, name: str, server: Server, seed: int, port: int, rest_s: float = 0.0) -> None:
+    def __init__(
+        self,
+        name: str,
+        server: Server,
+        *,
+        quiet: bool = False,
+        installation: Installation,
+        journal: Journal,
+        origin: str,
+        wake: Callable[[str], Awaitable[int]],
+    ) -> None:
         self.name = name
         self.server = server
+        self.quiet = quiet
         self.dbname = name or "chaos"
+        #: For the application and the oracle, which do not go through a pooler.
         self.dsn = server.postgres.dsn(self.dbname)
         #: Whether it has left the list for good. `dsn` then leads to a copy.
         self.left = False
         self.blows: list[Blow] = []
+        #: Faults that can leave a claimed job to its lease, but repeat no request.
+        self.cuts: list[Blow] = []
+        self._installation = installation
+        self._wake = wake
+        self._committed = asyncio.Event()
+        seed, rest_s = f"{installation.seed}{name}", _REST_OF_SEVERAL_S if name else _REST_S
         own = {"database": name, "rest_s": rest_s}
-        self.customers = tenants.Customers(self.dsn, f"{seed}{name}-customers", port, **own)
-        self.of_tenants = tenants.TenantProducer(self.dsn, f"{seed}{name}-tenants", **own)
-        self.producers = [
-            *(Producer(self.dsn, f"{seed}{name}-{n}", **own) for n in range(2 if name else 4)),
-            RuledProducer(self.dsn, f"{seed}{name}-rules", **own),
-            self.of_tenants,
-        ]
+        self.canaries = Canaries(self.dsn, installation, journal, database=name, quiet=quiet, origin=origin)
+        self.customers = tenants.Customers(self.dsn, f"{seed}-customers", origin, **own)
+        by_feature = {
+            "endpoints": [tenants.TenantProducer(self.dsn, f"{seed}-tenants", **own), self.customers],
+            "rules": [RuledProducer(self.dsn, f"{seed}-rules", **own)],
+            "captures": [captures.Writer(self.dsn, f"{seed}-captures", **own)],
+        }
+        plain = [Producer(self.dsn, f"{seed}-{n}", **own) for n in range(2 if name else 4)]
+        further = [each for feature, some in by_feature.items() if installation.has(feature) for each in some]
+        #: All producers but the canaries.
+        self.producers = [] if quiet else [*plain, *further]
         self.sampler = Sampler(self.dsn, rest_s)
         self._tasks: list[asyncio.Task[None]] = []
+        self._background: list[asyncio.Task[None]] = []
 
     async def create(self) -> None:
         """Creates the database."""
         async with self.server.turn:
             await asyncio.to_thread(self.server.postgres.create_database, self.dbname, template=_TEMPLATE)
 
+    async def rows(self, statement: bytes, *parameters: object) -> list[Any]:
+        """Runs a query on a connection of its own."""
+        async with await AsyncConnection.connect(self.dsn, autocommit=True, connect_timeout=5) as connection:
+            return await (await connection.execute(statement, parameters or None)).fetchall()
+
     def start(self) -> None:
-        """Starts the producers, the customers and the sampler."""
-        self._tasks = [asyncio.create_task(each.run()) for each in (*self.producers, self.customers, self.sampler)]
+        """Starts the application and the sampler."""
+        for each in (self.canaries, *self.producers):
+            each.on_commit = self.wake
+        working = [self.canaries, *self.producers, *([] if self.quiet else [self.sampler])]
+        self._tasks = [asyncio.create_task(each.run()) for each in working]
+        if self._installation.wakes:
+            self._background.append(asyncio.create_task(self._send_wake_requests()))
+        if self._installation.sleeps:
+            self._background.append(asyncio.create_task(self._work_in_bursts()))
+
+    def wake(self) -> None:
+        """Has a wake request sent, if the installation has them."""
+        self._committed.set()
 
     async def stop(self) -> None:
-        """Returns when they have ended. May be called twice."""
-        for each in (*self.producers, self.customers, self.sampler):
+        """Returns when the application has ended. May be called twice."""
+        for each in (self.canaries, *self.producers, self.sampler):
             each.stopping = True
         await asyncio.gather(*self._tasks)
+
+    def close(self) -> None:
+        """Sends no more wake requests."""
+        for task in self._background:
+            task.cancel()
+
+    async def _send_wake_requests(self) -> None:
+        """Unlike most applications it tries again, since a run is too short to wait for a visit."""
+        while True:
+            await self._committed.wait()
+            self._committed.clear()
+            if await self._wake(self.name) != 202 and not self.left:
+                self._committed.set()
+            await asyncio.sleep(0.2)
+
+    async def _work_in_bursts(self) -> None:
+        rng = random.Random(f"{self._installation.seed}{self.name}-bursts")
+        while True:
+            for is_idle, seconds in ((False, rng.uniform(3.0, 8.0)), (True, rng.uniform(3.0, 12.0))):
+                for each in self.producers:
+                    each.is_idle = is_idle
+                await asyncio.sleep(seconds)

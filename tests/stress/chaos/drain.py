@@ -2,13 +2,17 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 
 import psycopg
 from psycopg import AsyncConnection
 
-from tests.stress.chaos.faults import dead, redrive
+from relay.database.connection.pool import Database
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
 
 _PATIENCE_S = 90.0
+_DEAD = b"SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id"
 # Work that can still move: neither final nor standing behind a dead job. A chore may move those too.
 _MOVING = b"""
 SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore)
@@ -20,8 +24,8 @@ SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore)
 """
 
 
-async def drained(dsn: str, *, redrives: bool) -> bool:
-    """Waits until nothing moves, and with `redrives` once more after all dead jobs were made due.
+async def drained(dsn: str, *, redrives: bool, wake: Callable[[], None] = lambda: None) -> bool:
+    """Waits until nothing moves, and with `redrives` once more after all dead jobs were made due and `wake` was called.
 
     Returns false if something still moves after 90 s.
     """
@@ -34,7 +38,20 @@ async def drained(dsn: str, *, redrives: bool) -> bool:
                         return True
                     redrives = False
                     await redrive(dsn, await dead(connection), force=True)
+                    wake()
         except psycopg.OperationalError:
             pass
         await asyncio.sleep(0.5)
     return False
+
+
+async def dead(connection: AsyncConnection) -> list[int]:
+    """The ids of all dead letters."""
+    return [row[0] for row in await (await connection.execute(_DEAD)).fetchall()]
+
+
+async def redrive(dsn: str, ids: list[int], *, force: bool) -> None:
+    """Makes dead jobs due again, as an operator does."""
+    if ids:
+        async with Database(dsn, name="chaos", pool_size=1) as database:
+            await DeadLetters(database, actor="chaos").redrive(Selection(ids=tuple(ids)), force=force)

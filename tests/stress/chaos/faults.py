@@ -1,29 +1,32 @@
-"""Injected faults, drawn from a seed: what is done, to whom, and when."""
+"""Injected faults and the acts of operators, drawn from a seed: what is done, to whom, and when."""
 
 import asyncio
 import random
 import signal
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import count
+from typing import TypeVar
 
 import psycopg
 from psycopg import AsyncConnection
 
-from relay.database.connection.pool import Database
-from relay.operator.bulk.dead_letters import DeadLetters
-from relay.operator.jobs.selection import Selection
 from tests.stress.chaos.crash import crash
-from tests.stress.chaos.databases import Blow, Member, Server
-from tests.stress.chaos.fleet import Fleet
-from tests.stress.chaos.receiver import Receiver
+from tests.stress.chaos.databases import Member, Server
+from tests.stress.chaos.incidents import STEADY
+from tests.stress.chaos.installation import LEASE_S
+from tests.stress.chaos.liveness import Excuse
+from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.settings import NOISY
+from tests.stress.chaos.site import Site
 
+T = TypeVar("T")
 Fault = Callable[[], Awaitable[None]]
 
+#: So long that another replica can reclaim the jobs: it takes an expired lease at its second look.
+FREEZE_S = LEASE_S + 4.0
 _BACKENDS = b"SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'relay %' ORDER BY pid"
-_DEAD = b"SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id"
-
 # With a single database, every so many faults one is a crash of its server.
 _CRASH_EVERY = 3
 _MORE_CRASHES = 15
@@ -32,27 +35,34 @@ _SIGNAL = timedelta(seconds=0.1)
 
 
 class Faults:
-    """Injects one fault after another. The system can recover from each. `members` grows when a database joins."""
+    """Injects one fault after another, while operators act. The system can recover from each."""
 
-    def __init__(self, members: list[Member], fleet: Fleet, receiver: Receiver, seed: str, freeze_s: float) -> None:
+    def __init__(self, site: Site) -> None:
         self.kills = 0
         self.crashes = 0
         self.forgotten_claims = 0
-        self.redriven = 0
         #: The replicas that were found to have ended by themselves.
         self.ended: list[str] = []
         self.done: list[str] = []
-        self._members = members
-        self._fleet = fleet
-        self._receiver = receiver
-        self._rng = random.Random(seed)
-        self._freeze_s = freeze_s
+        self._site = site
+        self._fleet = site.fleet
+        # Each series draws from its own numbers, so that a seed gives the same faults whatever the timing.
+        self._rng = random.Random(f"{site.installation.seed}-faults")
+        self._of_operators = random.Random(f"{site.installation.seed}-operators")
 
     async def run(self, seconds: float) -> None:
-        """Injects for `seconds`, then undoes what lasts."""
+        """Injects for `seconds`, then undoes what lasts. Even the shortest run has each act of an operator."""
+        acts: list[Fault] = [self._pause, self._redrive, self._retry, self._replay, self._reload]
+        await asyncio.gather(
+            self._series(rounds(acts, self._of_operators), seconds, self._of_operators, least=len(acts)),
+            self._inject(seconds),
+        )
+        await self._restart_dead()
+        await self._site.operators.resume_the_rest(but="paused")
+
+    async def _inject(self, seconds: float) -> None:
         faults = (self._crash if n % _CRASH_EVERY == 1 else self._drawn() for n in count())
         await self._series(faults, seconds, self._rng)
-        await self._restart_dead()
 
     async def crash_until_a_claim_is_forgotten(self) -> None:
         """Crashes a server again if no crash has lost a claim yet, which is a matter of chance."""
@@ -64,7 +74,7 @@ class Faults:
             await asyncio.sleep(self._rng.uniform(1.0, 2.0))
 
     def _drawn(self) -> Fault:
-        weights = {self._kill: 5, self._freeze: 2, self._backends: 4, self._pause: 2, self._redrive: 4, self._stop: 2}
+        weights = {self._kill: 5, self._freeze: 2, self._backends: 3, self._stop: 2, self._rollout: 2}
         return self._rng.choices(list(weights), list(weights.values()))[0]
 
     async def _series(self, faults: Iterator[Fault], seconds: float, rng: random.Random, least: int = 0) -> None:
@@ -77,7 +87,7 @@ class Faults:
             self.done.append(fault.__name__.strip("_"))
             try:
                 await fault()
-            except (psycopg.Error, OSError) as error:
+            except psycopg.Error as error:
                 self.done[place] += f" ({type(error).__name__})"
             await asyncio.sleep(rng.uniform(0.3, 2.0))
 
@@ -91,22 +101,24 @@ class Faults:
         await self._restart_dead()
         return self._rng.choice(self._fleet.names)
 
-    def _reachable(self) -> Member:
+    def _reachable(self, rng: random.Random) -> Member:
         """A database whose server has no fault at the moment, if there is one."""
-        served = [each for each in self._members if not each.left]
-        return self._rng.choice([each for each in served if not each.server.turn.locked()] or served)
+        served = self._site.served()
+        return rng.choice([each for each in served if not each.server.turn.locked()] or served)
+
+    # Replicas
 
     async def _kill(self) -> None:
         name = await self._replica()
-        self._strike(name, signal.SIGKILL)
+        self._strike(name, signal.SIGKILL, 1.0)
         await self._fleet.ended(name)
         await asyncio.sleep(self._rng.uniform(0.0, 1.0))
         await self._fleet.start(name)
 
     async def _freeze(self) -> None:
         name = await self._replica()
-        self._strike(name, signal.SIGSTOP)
-        await self._fleet.freeze(name, self._freeze_s)
+        self._strike(name, signal.SIGSTOP, FREEZE_S)
+        await self._fleet.freeze(name, FREEZE_S)
 
     async def _stop(self) -> None:
         name = await self._replica()
@@ -114,67 +126,74 @@ class Faults:
         await self._fleet.ended(name)
         await self._fleet.start(name)
 
+    async def _rollout(self) -> None:
+        await self._fleet.roll_out()
+
+    def _strike(self, name: str, number: signal.Signals, away_s: float) -> None:
+        """Makes a replica stop moving for `away_s`, and takes note of the time."""
+        site, began, now_s = self._site, datetime.now(UTC), time.monotonic()
+        self._fleet.signal(name, number)
+        blow = Blow(name, began, datetime.now(UTC) + _SIGNAL)
+        self.kills += 1
+        for member in site.members:
+            member.blows.append(blow)
+            # The wake requests that it has accepted, and the times that only it knows, wait for its return.
+            if any(each[:2] == (member.name, name) for each in site.balancer.accepted):
+                before = frozenset(each.job for each in site.journal.expected if each.database == member.name)
+                site.journal.excuses.append(Excuse(now_s, now_s + away_s, member.name, jobs=before))
+
+    # Servers
+
     async def _backends(self) -> None:
-        async with await AsyncConnection.connect(self._reachable().dsn, autocommit=True) as connection:
-            pids = [row[0] for row in await (await connection.execute(_BACKENDS)).fetchall()]
-            for pid in self._rng.sample(pids, min(len(pids), 3)):
-                await connection.execute(b"SELECT pg_terminate_backend(%s)", (pid,))
+        member, began = self._reachable(self._rng), datetime.now(UTC)
+        with self._site.excused(member.server):
+            async with await AsyncConnection.connect(member.dsn, autocommit=True) as connection:
+                pids = [row[0] for row in await (await connection.execute(_BACKENDS)).fetchall()]
+                for pid in self._rng.sample(pids, min(len(pids), 3)):
+                    await connection.execute(b"SELECT pg_terminate_backend(%s)", (pid,))
+        for each in self._site.served(member.server):
+            each.cuts.append(Blow("%", began, datetime.now(UTC) + _SIGNAL))
 
     async def _crash(self) -> None:
-        await self._crash_of(self._members[0].server, self._rng)
+        await self._crash_of(self._site.servers[0], self._rng)
 
     async def _crash_of(self, server: Server, rng: random.Random) -> None:
         async with server.turn:
             # The first one gets a burst of jobs, so it should be one that is served.
-            members = sorted((each for each in self._members if each.server is server), key=lambda each: each.left)
-            self.forgotten_claims += await crash(members, self._receiver, rng)
+            members = sorted((each for each in self._site.members if each.server is server), key=lambda each: each.left)
+            with self._site.excused(server):
+                self.forgotten_claims += await crash(members, self._site.receiver, rng)
             self.crashes += 1
             self.kills += 1
 
-    async def _pause(self) -> None:
-        destination = self._rng.choice(("block", "skip", "rules"))
-        await self._fleet.command("pause", destination)
-        await asyncio.sleep(self._rng.uniform(0.5, 2.0))
-        await self._resume(destination)
+    # Operators
 
-    async def _resume(self, destination: str) -> None:
-        await self._fleet.command("resume", destination)
+    def _target(self, *destinations: str) -> tuple[Member, str]:
+        return self._reachable(self._of_operators), self._of_operators.choice(destinations)
+
+    async def _pause(self) -> None:
+        target = self._target(*NOISY, *(["rules"] if self._site.installation.has("rules") else []))
+        try:
+            await self._site.operators.pause(*target)
+            await asyncio.sleep(self._of_operators.uniform(0.5, 2.0))
+        finally:
+            await self._site.operators.resume(*target)
 
     async def _redrive(self) -> None:
-        dsn = self._reachable().dsn
-        async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-            ids = await dead(connection)
-        await redrive(dsn, ids, force=False)
-        self.redriven += len(ids)
+        await self._site.operators.redrive(*self._target(*NOISY))
 
-    def _strike(self, name: str, number: signal.Signals) -> None:
-        """Makes a replica stop moving, and takes note of the time."""
-        began = datetime.now(UTC)
-        self._fleet.signal(name, number)
-        blow = Blow(name, began, datetime.now(UTC) + _SIGNAL)
-        self.kills += 1
-        for member in self._members:
-            member.blows.append(blow)
+    async def _retry(self) -> None:
+        member, destination = self._target(*NOISY)
+        await self._site.operators.command(member, "job", "retry", f"--destination={destination}", "--yes")
+
+    async def _replay(self) -> None:
+        await self._site.operators.replay(*self._target(STEADY, STEADY, *NOISY))
+
+    async def _reload(self) -> None:
+        self._site.operators.reload()
 
 
-class FaultsOfRuns(Faults):
-    """For runs of `relay run --until-idle`, of which many are killed."""
-
-    async def run(self, seconds: float) -> None:
-        """Injects for `seconds`. Every second fault is a kill."""
-        await self._series((self._drawn() if n % 2 else self._kill for n in count()), seconds, self._rng)
-
-    def _drawn(self) -> Fault:
-        return self._rng.choice([self._kill, self._stop, self._backends, self._pause, self._redrive, self._crash])
-
-
-async def dead(connection: AsyncConnection) -> list[int]:
-    """The ids of all dead letters."""
-    return [row[0] for row in await (await connection.execute(_DEAD)).fetchall()]
-
-
-async def redrive(dsn: str, ids: list[int], *, force: bool) -> None:
-    """Makes dead jobs due again, as an operator does."""
-    if ids:
-        async with Database(dsn, name="chaos", pool_size=1) as database:
-            await DeadLetters(database, actor="chaos").redrive(Selection(ids=tuple(ids)), force=force)
+def rounds(choices: Sequence[T], rng: random.Random) -> Iterator[T]:
+    """Yields all choices in a random order, again and again."""
+    while True:
+        yield from rng.sample(choices, len(choices))

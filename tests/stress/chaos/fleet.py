@@ -6,12 +6,11 @@ import subprocess
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
 
 from relay.local.sandbox import Sandbox
+from tests.support.command import Forked
 from tests.support.configuration import Groups, merged, write
 from tests.support.endpoints import KEY
-from tests.support.ports import free_port
 from tests.support.program import Program, ended, environment_with
 
 DEADLINE_S = 0.5
@@ -19,16 +18,6 @@ LEASE_S = 6.0
 # In this time a process that was let go notices what it has missed.
 NOTICE_S = 0.5
 SECRET = "whsec_c2VjcmV0LWZvci1hLWxhYm9yYXRvcnktb25seSE="
-ADMIN_TOKEN = "token-for-a-laboratory-only"
-# As behind a proxy: links name this origin, and nothing connects to it.
-PORTAL_ORIGIN = "https://portal.example"
-
-
-class Ports(NamedTuple):
-    """Where a replica serves pages."""
-
-    web: int
-    portal: int
 
 
 def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]) -> Groups:
@@ -68,28 +57,23 @@ def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]
     return merged(usual, groups)
 
 
-def _pages(ports: Ports) -> dict[str, Mapping[str, object]]:
-    return {
-        "web": {"port": ports.web, "admin_token": {"env": "CHAOS_TOKEN"}},
-        "portal": {"port": ports.portal, "url": PORTAL_ORIGIN, "requests_per_minute": 100_000},
-    }
-
-
 class Fleet:
-    """Replicas by name. With the group `databases` they do not use `dsn`, and serve pages at their `ports`."""
+    """Replicas by name."""
 
     def __init__(self, sandbox: Sandbox, dsn: str, port: int, names: list[str], **groups: Mapping[str, object]) -> None:
         self.names = names
-        self.ports = {name: Ports(free_port(), free_port()) for name in names if "databases" in groups}
-        self._freezes: list[tuple[str, float, float]] = []
+        #: The replica, the start and the end of each freeze.
+        self.freezes: list[tuple[str, float, float]] = []
         self._sandbox = sandbox
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
-        environment = environment_with(CHAOS_SECRET=SECRET, CHAOS_TOKEN=ADMIN_TOKEN, ENDPOINT_KEY=KEY)
-        self._programs: dict[str, Program] = {}
+        self._processes: dict[str, subprocess.Popen[bytes] | Forked] = {}
+        self._environment = environment_with(CHAOS_SECRET=SECRET, ENDPOINT_KEY=KEY)
+        self._programs = {name: Program(sandbox, self._environment, self.file(name)) for name in names}
         for name in names:
-            pages = _pages(self.ports[name]) if self.ports else {}
-            write(file := sandbox.path / f"{name}.yaml", configuration(dsn, port, name, **groups, **pages))
-            self._programs[name] = Program(sandbox, environment, file)
+            write(self.file(name), configuration(dsn, port, name, **groups))
+
+    def file(self, name: str) -> Path:
+        """The configuration of a replica."""
+        return self._sandbox.path / f"{name}.yaml"
 
     async def start(self, name: str) -> None:
         """Starts a replica; it is not waited for."""
@@ -123,17 +107,17 @@ class Fleet:
         began_s = time.monotonic()
         self.signal(name, signal.SIGSTOP)
         await asyncio.sleep(seconds)
-        self._freezes.append((name, began_s, time.monotonic()))
+        self.freezes.append((name, began_s, time.monotonic()))
         self.signal(name, signal.SIGCONT)
 
     def just_thawed(self, name: str, at_s: float) -> bool:
         """Whether the replica was let go, after a freeze longer than its lease, a moment before `at_s`."""
-        return any(name == each and 0 <= at_s - ended_s <= NOTICE_S for each, _, ended_s in self._freezes)
+        return any(name == each and 0 <= at_s - ended_s <= NOTICE_S for each, _, ended_s in self.freezes)
 
     def frozen(self, name: str, at_s: float | None) -> bool:
         """Whether the replica was frozen at that time."""
         return at_s is not None and any(
-            name == each and began_s <= at_s <= ended_s for each, began_s, ended_s in self._freezes
+            name == each and began_s <= at_s <= ended_s for each, began_s, ended_s in self.freezes
         )
 
     async def sync(self) -> None:
@@ -153,39 +137,8 @@ class Fleet:
 
     def events(self, event: str) -> int:
         """How often the replicas logged an event."""
-        return sum(self.log(name).read_text().count(f'"event": "{event}"') for name in self.names)
+        return self.logged(f'"event": "{event}"')
 
-
-class Runs(Fleet):
-    """Each replica is a series of `relay run --until-idle`, as cron would start them."""
-
-    _cron: asyncio.Task[None] | None = None
-
-    async def start(self, name: str) -> None:
-        """Starts a run unless one is under way, and from then on another whenever it has ended."""
-        if name not in self._processes or not self.alive(name):
-            self._processes[name] = self._programs[name].start("run", "--until-idle", "--time-limit=6s", "--json")
-        self._cron = self._cron or asyncio.create_task(self._repeat())
-
-    async def stop(self) -> None:
-        """Starts no more runs, and stops those under way."""
-        if self._cron is not None:
-            self._cron.cancel()
-        await super().stop()
-
-    def endings(self, why: str) -> int:
-        """How many runs have ended for this reason."""
-        return sum(self.log(name).read_text().count(f'"ended": "{why}"') for name in self.names)
-
-    async def ends_idle(self) -> bool:
-        """Waits up to a minute for a further run to find nothing more to do."""
-        before, until_s = self.endings("idle"), time.monotonic() + 60
-        while self.endings("idle") == before and time.monotonic() < until_s:
-            await asyncio.sleep(0.2)
-        return self.endings("idle") > before
-
-    async def _repeat(self) -> None:
-        while True:
-            await asyncio.sleep(1.0)
-            for name in list(self._processes):
-                await self.start(name)
+    def logged(self, text: str) -> int:
+        """How often a text is in the logs of all replicas that there have been."""
+        return sum(self.log(name).read_text().count(text) for name in self._processes)

@@ -7,52 +7,67 @@ from itertools import count
 
 from psycopg import AsyncConnection, errors, sql
 
-from tests.stress.chaos.databases import Member, Server
-from tests.support.configuration import serving
+from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
+from tests.stress.chaos.installation import BUSY_DATABASES, DEADLINE_S
+from tests.stress.chaos.liveness import Excuse, Journal
 
 PATIENCE_S = 90.0
 _CONTROL = "control"
-_SYNCED = b"SELECT EXISTS (SELECT FROM outbox.destination) AND EXISTS (SELECT FROM outbox.endpoint_setting)"
+# A sync writes the destinations and the catalogue of endpoints in one transaction.
+_SYNCED = b"SELECT EXISTS (SELECT FROM outbox.destination)"
 _SESSIONS = b"SELECT application_name FROM pg_stat_activity WHERE datname = %s AND backend_type = 'client backend'"
 
 
 class Listing:
-    """Several databases, spread over the servers. The first is named in the file, and a query lists the others.
+    """Several databases. The first is named in the file, and a query lists the others.
 
-    The list is on the first server, and so shares its faults. `make` returns a database that is not created yet.
+    The list is on the first server, and so shares its faults. The last server has the quiet databases, and the others
+    have the busy ones. `make` returns a database that is not created yet.
     """
 
-    def __init__(self, servers: Sequence[Server], make: Callable[[str, Server], Member]) -> None:
+    def __init__(self, servers: Sequence[Server], make: Callable[..., Member], journal: Journal) -> None:
         #: All that there have been.
         self.members: list[Member] = []
         #: What the replicas should have done within `PATIENCE_S`, and did not.
         self.overdue: list[str] = []
         self._servers = servers
         self._make = make
+        self._journal = journal
         self._numbers = count()
         self._control = servers[0].postgres.dsn(_CONTROL)
+        self._absences: dict[str, Excuse] = {}
 
     @property
     def settings(self) -> dict[str, object]:
         """The section `databases`."""
         first = self.members[0]
-        listed = {"dsn": self._control, "query": "SELECT name, port, name AS dbname FROM listed", "every_s": 1}
-        return serving({first.name: first.dsn}, listed)["databases"]
+        named = {"dsn": first.server.dsn(first.dbname), "listen_dsn": first.server.dsn(first.dbname, LISTENER)}
+        listed = {
+            "dsn": first.server.dsn(_CONTROL), "query": "SELECT name, port, name AS dbname FROM listed", "every_s": 1,
+            "base_dsn": f"host=127.0.0.1 user={LOGIN}", "base_listen_dsn": f"host=127.0.0.1 user={LISTENER}",
+        }  # fmt: skip
+        return {"named": {first.name: named}, "listed": listed}
 
-    async def begin(self, databases: int) -> None:
+    async def begin(self, quiet: int) -> None:
         """Creates the list and the first databases."""
         self._servers[0].postgres.create_database(_CONTROL)
         await self._write(b"CREATE TABLE listed (name text PRIMARY KEY, port integer NOT NULL)")
-        self.members += [await self._created() for _ in range(databases)]
+        await self._write(b"GRANT SELECT ON listed TO PUBLIC")
+        self.members += [await self._created(quiet=n >= BUSY_DATABASES) for n in range(BUSY_DATABASES + quiet)]
         for member in self.members[1:]:
             await self.add(member)
 
     async def add(self, member: Member) -> None:
         """Puts a database on the list."""
-        await self._write(b"INSERT INTO listed VALUES (%s, %s)", member.name, member.server.postgres.port)
+        await self._write(b"INSERT INTO listed VALUES (%s, %s)", member.name, member.server.port)
+        if absence := self._absences.pop(member.name, None):
+            # It is served again when the replicas have finished its requests, and have let go of it.
+            absence.ended_s = time.monotonic() + DEADLINE_S + 2.0
 
     async def remove(self, member: Member) -> None:
         """Takes a database off the list."""
+        self._absences[member.name] = Excuse(time.monotonic(), database=member.name)
+        self._journal.excuses.append(self._absences[member.name])
         await self._write(b"DELETE FROM listed WHERE name = %s", member.name)
 
     async def join(self) -> None:
@@ -61,8 +76,7 @@ class Listing:
         await self.add(member)
 
         async def missing() -> str | None:
-            async with await AsyncConnection.connect(member.dsn, autocommit=True) as connection:
-                [[synced]] = await (await connection.execute(_SYNCED)).fetchall()
+            [[synced]] = await member.rows(_SYNCED)
             return None if synced else "no replica has synced it"
 
         if await self._in_time(member, missing):
@@ -90,15 +104,15 @@ class Listing:
 
         await self._in_time(member, missing)
 
-    async def _created(self) -> Member:
+    async def _created(self, *, quiet: bool = False) -> Member:
         number = next(self._numbers)
-        member = self._make(f"db{number}", self._servers[number % len(self._servers)])
+        member = self._make(f"db{number}", self._servers[-1 if quiet else number % 2], quiet=quiet)
         await member.create()
         return member
 
     async def _write(self, statement: bytes, *parameters: object) -> None:
         async with self._servers[0].turn, await AsyncConnection.connect(self._control) as connection:
-            await connection.execute(statement, parameters)
+            await connection.execute(statement, parameters or None)
 
     async def _in_time(self, member: Member, missing: Callable[[], Awaitable[str | None]]) -> bool:
         """Asks, between the faults of its server, until nothing is missing."""

@@ -1,17 +1,17 @@
 """What must hold, computed from the receiver's record and from the table and its history."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, field
+from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from psycopg import AsyncConnection
 
 from relay.model.discard import DISCARD_REASONS
 from tests.stress.chaos import rules
-from tests.stress.chaos.databases import Blow
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.receiver import LATE, Arrival
 
@@ -32,13 +32,25 @@ SELECT h.job_id, h.destination, h.entity_key
 _GIVEN_UP = b"SELECT job_id, attempt FROM outbox.attempt WHERE error_class = 'deadline'"
 # tenant_oracle.py judges the jobs that were discarded for these reasons.
 _OF_TENANTS = ("endpoint deleted", "no subscriber")
-_UNFINISHED = ("pending", "blocked", "running")
+_UNFINISHED = ("pending", "blocked", "running", "unrouted")
 _EVENTS = b"SELECT count(*) FROM outbox.job WHERE destination = 'events'"
+
+
+class Blow(NamedTuple):
+    """A time in which the replicas whose names are LIKE `replicas` could not write their outcomes.
+
+    `sent` are the jobs that were in flight as the receiver saw it, for a crash that may have forgotten their claims.
+    """
+
+    replicas: str
+    began: datetime
+    ended: datetime
+    sent: frozenset[int] = frozenset()
 
 
 @dataclass
 class Verdict:
-    """The figures of a run; `faults` says in words what was broken, and is empty when the oracle is content."""
+    """The figures of a run. `faults` says in words what was broken, and `delays` what was only late."""
 
     seed: int
     jobs: int = 0
@@ -82,15 +94,24 @@ class Verdict:
     crossed: int = 0
     pages: int = 0
     most_in_flight: int = 0
+    awaited: int = 0
+    late: int = 0
+    # The longest wait.
+    percent_of_bound: int = 0
+    ineffective: int = 0
+    explained: int = 0
+    unexplained: int = 0
+    stalled_s: int = 0
     # Whether the database has left the list, so that jobs may be unfinished.
     left: bool = False
     # The jobs that may have arrived again, where that is known.
     repeatable: set[int] | None = None
     faults: list[str] = field(default_factory=list)
+    delays: list[str] = field(default_factory=list)
 
     def as_json(self) -> dict[str, object]:
-        """Plain values."""
-        return asdict(self)
+        """The figures."""
+        return {key: value for key, value in asdict(self).items() if type(value) is int}
 
     def add(self, database: str, part: "Verdict") -> None:
         """Adds the verdict on one database."""
@@ -100,13 +121,13 @@ class Verdict:
                 setattr(self, name, getattr(self, name) + value)
         self.faults += [f"{database}: {fault}" if database else fault for fault in part.faults]
 
-    def untested(self) -> list[str]:
+    def untested(self, features: Collection[str]) -> list[str]:
         """Returns a sentence for each thing that should have happened in some database, and did not."""
-        happened = {
-            "no event was written: the run does not test them": self.events,
-            "no endpoint got a job: the run does not test tenants": self.endpoint_deliveries,
-            **{f"no job was {each}: the run does not test that rule": getattr(self, each) for each in DISCARD_REASONS},
-        }
+        happened = {"no event was written: the run does not test them": self.events}
+        if "endpoints" in features:
+            happened["no endpoint got a job: the run does not test tenants"] = self.endpoint_deliveries
+        for each in DISCARD_REASONS if "rules" in features else ():
+            happened[f"no job was {each}: the run does not test that rule"] = getattr(self, each)
         return [sentence for sentence, times in happened.items() if not times]
 
 
@@ -193,7 +214,8 @@ def _fates(
 def _repeats(id_: int, arrivals: list[Arrival], given_up: set[Row], verdict: Verdict) -> None:
     if in_time := [a for a in arrivals if a.status == 204 and (id_, a.attempt) not in given_up]:
         first_s = min(a.ended_s or 0.0 for a in in_time)
-        again = sum(a.began_s > first_s for a in arrivals)
+        # A replay sends a job again, and says so.
+        again = sum(a.began_s > first_s and not a.redrive for a in arrivals)
         verdict.duplicates += again
         if again and verdict.repeatable is not None and id_ not in verdict.repeatable:
             verdict.faults.append(f"job {id_} arrived again, and was in flight at no kill")

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import random
+from collections.abc import Callable
 
 import psycopg
 from psycopg import AsyncConnection
@@ -28,6 +29,9 @@ class Producer:
         self.committed = 0
         self.rolled_back = 0
         self.stopping = False
+        #: While this is set, it begins no transaction.
+        self.is_idle = False
+        self.on_commit: Callable[[], None] = lambda: None
         self._dsn = dsn
         self._database = database
         self._rest_s = rest_s
@@ -39,7 +43,7 @@ class Producer:
             with contextlib.suppress(psycopg.Error, OSError):
                 async with await AsyncConnection.connect(self._dsn, connect_timeout=5) as connection:
                     while not self.stopping:
-                        await self._transaction(connection)
+                        await (asyncio.sleep(0.1) if self.is_idle else self._transaction(connection))
             await asyncio.sleep(self._rest_s + 0.1)
 
     async def _insert(self, connection: AsyncConnection) -> None:
@@ -65,6 +69,7 @@ class Producer:
         else:
             await connection.commit()
             self.committed += 1
+            self.on_commit()
         await asyncio.sleep(self._rest_s + rng.uniform(0.0, 0.05))
 
 

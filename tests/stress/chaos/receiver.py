@@ -3,19 +3,25 @@
 import asyncio
 import hashlib
 import random
+import re
+import ssl
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from aiohttp import web
 
+from tests.stress.chaos.incidents import HANGS, INCIDENTS, STEADY, STEADY_ENDPOINT, Incident
 from tests.stress.chaos.marks import mark
 
 # A poisoned job fails this often for each destination: its whole budget, and no more after a redrive.
 POISON_FAILS = 6
 # Recorded for an answer that comes after the sender's deadline, whatever it says: to the sender it is a failure.
 LATE = 299
+#: The setting `requests` of a destination that is shaped, and the body that it makes.
+REQUESTS = {"*": {"method": "PUT", "path": "/documents", "body": {"id": "{sequence}", "data": "{$}"}}}
+_SHAPED = re.compile(rb'{"id":"(\d+)","data":(.*)}', re.DOTALL)
 _SIGNED = ("webhook-timestamp", "webhook-signature")
 
 
@@ -59,27 +65,31 @@ def success_of(database: str) -> int:
 class Receiver:
     """Serves one path for each destination on 127.0.0.1.
 
-    Some answers come only after `hang_s`, and with `slow_s` a good share after anything up to that.
+    Some answers come only after `hang_s`, and with `slow_s` a good share after anything up to that. The destinations of
+    canaries accept everything, unless they are `broken`. Those that are `shaped` must send `REQUESTS`.
     """
 
-    def __init__(self, seed: int, hang_s: float, slow_s: float = 0.0) -> None:
+    def __init__(self, seed: int, hang_s: float, slow_s: float = 0.0, shaped: Collection[str] = ()) -> None:
         self.arrivals: list[Arrival] = []
         self.port = 0
         self.calm = False
+        #: For a destination: its incident, and the only database that it concerns.
+        self.broken: dict[str, tuple[Incident, str | None]] = {}
+        self._shaped = shaped
         self._seed = seed
         self._hang_s = hang_s
         self._slow_s = slow_s
         self._answering: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
 
-    async def start(self) -> web.AppRunner:
+    async def start(self, tls: ssl.SSLContext | None = None) -> web.AppRunner:
         """Listens; the caller cleans the runner up."""
         application = web.Application()
-        application.router.add_post("/{destination}", self._answer)
-        application.router.add_post("/{destination}/{revision}", self._answer)
+        for path in ("/{destination}", "/{destination}/{revision}", "/{destination}/{revision}/{further}"):
+            application.router.add_route("*", path, self._answer)
         runner = web.AppRunner(application, access_log=None, handler_cancellation=True)
         await runner.setup()
-        site = web.TCPSite(runner, "127.0.0.1", 0)
+        site = web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls)
         await site.start()
         self.port = runner.addresses[0][1]
         return runner
@@ -91,7 +101,7 @@ class Receiver:
             attempt=int(request.headers["Relay-Attempt"]),
             entity_key=request.headers.get("Relay-Entity-Key"),
             key=request.headers["Idempotency-Key"],
-            body=await request.read(),
+            body=self._payload(request, await request.read()),
             replica=request.headers["X-Replica"].partition("=")[0],
             redrive="Relay-Redrive" in request.headers,
             began_s=time.monotonic(),
@@ -103,7 +113,11 @@ class Receiver:
         self.began(arrival)
         job = (arrival.database + arrival.destination, arrival.sequence)
         self._seen[job] += 1
-        status, delay_s = self._rule(arrival, self._seen[job])
+        incident, database = self.broken.get(arrival.destination, (None, None))
+        if incident is not None and database in {None, arrival.database}:
+            status, delay_s = (LATE, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
+        else:
+            status, delay_s = self._rule(arrival, self._seen[job])
         answering = asyncio.create_task(self._accept(arrival, status, delay_s))
         self._answering.add(answering)
         answering.add_done_callback(self._answering.discard)
@@ -114,7 +128,16 @@ class Receiver:
             arrival.closed_s = time.monotonic()
         if status == 204:
             return web.Response(status=success_of(arrival.database))
-        return web.Response(status=status, text=mark(arrival.database))
+        return web.Response(status=status, text=mark(arrival.database), headers=incident and incident.headers)
+
+    def _payload(self, request: web.Request, body: bytes) -> bytes:
+        """Takes the payload out of the body. A request of the wrong form gets one that no job has."""
+        form = request.method, request.match_info.get("further")
+        if request.match_info["destination"] not in self._shaped:
+            return body if form == ("POST", None) else b"misshapen"
+        found = _SHAPED.fullmatch(body)
+        fits = found and form == ("PUT", "documents") and found[1].decode() == request.headers["Relay-Sequence"]
+        return found[2] if fits else b"misshapen"
 
     async def _accept(self, arrival: Arrival, status: int, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
@@ -136,7 +159,7 @@ class Receiver:
     def _rule(self, arrival: Arrival, time_seen: int) -> tuple[int, float]:
         if b'"poison": true' in arrival.body and time_seen <= POISON_FAILS:
             return 500, 0.0
-        if self.calm:
+        if self.calm or arrival.destination in {STEADY, STEADY_ENDPOINT, *INCIDENTS}:
             return 204, 0.0
         if b'"slow": true' in arrival.body and time_seen == 1:
             return 204, self._slow_s

@@ -11,6 +11,7 @@ from itertools import count
 
 from psycopg import AsyncConnection
 
+from tests.stress.chaos.incidents import STEADY, STEADY_ENDPOINT
 from tests.stress.chaos.marks import mark
 from tests.stress.chaos.producers import Producer
 
@@ -21,7 +22,6 @@ SETTINGS = {
     "insecure_http": True,
     "reveal": ["sequence"],
     "probe_cap_s": 0.5,
-    "failing_after_s": 0.5,
 }
 #: The names differ only in ways that a careless comparison or encoding would lose.
 TENANTS = ("acme", "Acme", "acme ", "acmé", "acm%C3%A9")
@@ -40,11 +40,17 @@ _STATES = {
 }
 _CHANGES = ("add", "url", "topics", *_STATES, "delete")
 
-_ENDPOINTS = b"SELECT tenant, name, state, idempotency_key, chaos.revision(description) FROM outbox.endpoint ORDER BY 4"
+_ENDPOINTS = b"""
+SELECT tenant, name, state, idempotency_key, chaos.revision(description)
+  FROM outbox.endpoint
+ WHERE tenant <> 'steady'
+ ORDER BY 4
+"""
 _ADD = b"""
 INSERT INTO chaos.endpoint
 VALUES (outbox.add_endpoint(%(tenant)s, %(url)s, %(topics)s, description => %(description)s, on_dead => %(on_dead)s,
                             secret => %(secret)s, idempotency_key => %(path)s), %(path)s, %(tenant)s)
+    ON CONFLICT DO NOTHING
 """
 _MOVE = b"SELECT outbox.change_endpoint(%s, %s, url => %s, description => %s)"
 _SUBSCRIBE = b"SELECT outbox.change_endpoint(%s, %s, topics => %s)"
@@ -69,6 +75,18 @@ def secret_of(path: str, database: str = "") -> str:
     return "whsec_" + base64.b64encode(hashlib.sha256(f"{path} {database}".encode()).digest()).decode()
 
 
+async def note(connection: AsyncConnection, key: str, tenant: str, topic: str) -> None:
+    """Records an event, with the endpoints that its tenant has."""
+    await connection.execute(_NOTE, {"key": key, "tenant": tenant, "topic": topic})
+
+
+async def add_steady(connection: AsyncConnection, origin: str, database: str) -> None:
+    """Adds the endpoint that nobody changes."""
+    url, secret = f"{origin}/{STEADY_ENDPOINT}/0?database={database}", secret_of(STEADY_ENDPOINT, database)
+    endpoint = {"tenant": STEADY, "path": STEADY_ENDPOINT, "url": url, "description": f"0 {mark(database)}"}
+    await connection.execute(_ADD, {**endpoint, "topics": ["*"], "on_dead": "block", "secret": secret})
+
+
 class TenantProducer(Producer):
     """Inserts events of tenants, and notes in the same snapshot which endpoints they have."""
 
@@ -84,7 +102,7 @@ class TenantProducer(Producer):
         for _ in range(rng.choice((1, 1, 2))):
             topic = _INTERNAL if rng.random() < 0.1 else rng.choice(CATALOGUE)
             event = {"key": f"event-{next(self._numbers)}", "tenant": tenant, "topic": topic, "entity": entity}
-            await connection.execute(_NOTE, event)
+            await note(connection, event["key"], tenant, topic)
             payload = json.dumps({"poison": rng.random() < 0.01, "of": mark(self._database)})
             await connection.execute(_ENQUEUE, {**event, "payload": payload})
 
@@ -92,9 +110,9 @@ class TenantProducer(Producer):
 class Customers(Producer):
     """Makes one change in each transaction, and every kind of change in each round."""
 
-    def __init__(self, dsn: str, seed: str, port: int, *, database: str, rest_s: float) -> None:
+    def __init__(self, dsn: str, seed: str, origin: str, *, database: str, rest_s: float) -> None:
         super().__init__(dsn, seed, database=database, rest_s=rest_s)
-        self._origin = f"http://127.0.0.1:{port}"
+        self._origin = origin
         self._kinds = _rounds(self._rng)
         self._numbers = count()
 

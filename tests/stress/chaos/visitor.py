@@ -11,9 +11,9 @@ from urllib.parse import quote, urlsplit
 
 from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar
 
-from tests.stress.chaos.database_oracle import Page, unseen
+from tests.stress.chaos.database_oracle import KINDS, Page, unseen
 from tests.stress.chaos.databases import Member
-from tests.stress.chaos.fleet import ADMIN_TOKEN, PORTAL_ORIGIN, Ports
+from tests.stress.chaos.deployment import ADMIN_TOKEN, PORTAL_ORIGIN, Deployment
 from tests.stress.chaos.listing import PATIENCE_S
 from tests.stress.chaos.marks import marked
 from tests.stress.chaos.tenants import TENANTS
@@ -38,10 +38,12 @@ class _Session(NamedTuple):
 class Visitor:
     """Notes whose marks each page has. Sessions stay in use, also after their database has left."""
 
-    def __init__(self, members: Sequence[Member], ports: Mapping[str, Ports], seed: str) -> None:
+    def __init__(self, members: Sequence[Member], fleet: Deployment, seed: str, *, endpoints: bool) -> None:
         self.pages: list[Page] = []
         self._members = members
-        self._ports = list(ports.values())
+        self._fleet = fleet
+        #: Only an installation with endpoints has a portal.
+        self.kinds = KINDS if endpoints else KINDS[:-1]
         self._rng = random.Random(seed)
         self._sessions: list[_Session] = []
         self._login = ""
@@ -49,22 +51,22 @@ class Visitor:
     async def run(self) -> None:
         """Visits until it is cancelled."""
         while True:
-            await self._visit(self._rng.choice(self._members).name)
+            await self._visit(self._rng.choice([each for each in self._members if not each.quiet]).name)
             await asyncio.sleep(0.5)
 
     async def see_all(self) -> None:
         """Visits each database that is served until it has shown its own mark in each kind of page, or time is up."""
         end_s, since = time.monotonic() + PATIENCE_S, len(self.pages)
-        names = [each.name for each in self._members if not each.left]
+        names = [each.name for each in self._members if not (each.left or each.quiet)]
         while names and time.monotonic() < end_s:
             for name in names:
                 await self._visit(name)
-            names = [name for name in names if unseen([name], self.pages[since:])]
+            names = [name for name in names if unseen([name], self.pages[since:], self.kinds)]
             await asyncio.sleep(0.05)
 
     async def _visit(self, database: str) -> None:
         tenant = quote(self._rng.choice(TENANTS), safe="")
-        for part in (self._api, self._dashboard, self._portal):
+        for part in (self._api, self._dashboard, self._portal)[: len(self.kinds)]:
             # The replica may be dead or frozen.
             with contextlib.suppress(ClientError, TimeoutError):
                 await part(database, tenant)
@@ -116,7 +118,7 @@ class Visitor:
     async def _ask(
         self, method: str, path: str, headers: Mapping[str, str], form: Mapping[str, str] | None = None
     ) -> _Answer:
-        ports = self._rng.choice(self._ports)
+        ports = self._fleet.ports[self._rng.choice(self._fleet.names)]
         is_admin = path.startswith("/admin")
         address = f"http://127.0.0.1:{ports.web if is_admin else ports.portal}"
         headers = {"Origin": address if is_admin else PORTAL_ORIGIN, **headers}

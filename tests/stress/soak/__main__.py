@@ -24,8 +24,7 @@ from psycopg import AsyncConnection
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.chaos.drain import drained
-from tests.stress.chaos.faults import dead, redrive
+from tests.stress.chaos.drain import dead, drained, redrive
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.producers import LOCKED, LOOSE, Producer
 from tests.stress.soak import gauges

@@ -1,0 +1,67 @@
+"""The few jobs whose waits the run measures: for the steady destination and endpoint, and for each incident."""
+
+import asyncio
+import json
+import time
+from itertools import count
+
+from psycopg import AsyncConnection
+
+from tests.stress.chaos import tenants
+from tests.stress.chaos.incidents import STEADY, STEADY_ENDPOINT
+from tests.stress.chaos.installation import Installation
+from tests.stress.chaos.liveness import Expected, Journal
+from tests.stress.chaos.marks import mark
+from tests.stress.chaos.producers import Producer
+
+_INSERT = b"""
+INSERT INTO outbox.job (topic, entity_key, idempotency_key, tenant, payload)
+VALUES (%s, %s, %s, %s, %s::json)
+RETURNING id
+"""
+# The longest wait of a circuit breaker, which another database's failures can open (docs/design/databases.md).
+_PROBE_S = 75.0
+
+
+class Canaries(Producer):
+    """Leaves pauses in which a database can fall asleep. No job has another one before it in its lane."""
+
+    def __init__(
+        self, dsn: str, installation: Installation, journal: Journal, *, database: str, quiet: bool, origin: str
+    ) -> None:
+        super().__init__(dsn, f"{installation.seed}{database}-canaries", database=database)
+        self.bound_s = installation.bound_s(quiet=quiet)
+        self._journal = journal
+        self._origin = origin
+        self._topics = [each.name for each in installation.broken if each.has_jobs]
+        self._has_endpoint = installation.has("endpoints")
+        self._lacks_endpoint = self._has_endpoint
+        self._pause_s = (2.0, 10.0) if quiet else (0.3, 6.0) if installation.sleeps else (0.2, 1.5)
+        self._numbers = count()
+
+    async def _transaction(self, connection: AsyncConnection) -> None:
+        if self._lacks_endpoint:
+            await tenants.add_steady(connection, self._origin, self._database)
+            await connection.commit()
+            self._lacks_endpoint = False
+        names = [STEADY, *(topic for topic in self._topics if self._rng.random() < 0.7)]
+        jobs = {name: await self._job(connection, name) for name in names}
+        if self._has_endpoint and self._rng.random() < 0.5:
+            jobs[STEADY_ENDPOINT] = await self._job(connection, tenants.CATALOGUE[0], STEADY)
+        await connection.commit()
+        self.committed += 1
+        self.on_commit()
+        for name, id_ in jobs.items():
+            bound_s = self.bound_s + (_PROBE_S if name == "partial" else 0.0)
+            self._journal.expected.append(Expected(self._database, name, id_, time.monotonic(), bound_s))
+        until_s = time.monotonic() + self._rng.uniform(*self._pause_s)
+        while not self.stopping and time.monotonic() < until_s:
+            await asyncio.sleep(0.1)
+
+    async def _job(self, connection: AsyncConnection, topic: str, tenant: str | None = None) -> int:
+        key = f"canary-{next(self._numbers)}"
+        if tenant is not None:
+            await tenants.note(connection, key, tenant, topic)
+        values = (topic, self._rng.choice((key, None)), key, tenant, json.dumps({"of": mark(self._database)}))
+        [[id_]] = await (await connection.execute(_INSERT, values)).fetchall()
+        return id_

@@ -1,0 +1,53 @@
+"""Things that break, and stay broken until an operator repairs them. Each has a destination or topic of its name."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+#: The destination that never fails, and the endpoint that never does.
+STEADY, STEADY_ENDPOINT = "steady", "endpoint-steady"
+#: As an answer: none within the deadline.
+HANGS = 0
+
+_FAILING = ("destination_failing", "jobs_failing")
+_RETRY = (("resume", "--now", "{name}"), ("job", "retry", "--destination={name}", "--yes"))
+
+
+@dataclass(frozen=True)
+class Incident:
+    """One of the findings with these `codes` must explain it, and the `remedy` must end it.
+
+    While it lasts, the receiver gives the `answer`, and with `one_database` only to the jobs of one of several.
+    """
+
+    name: str
+    codes: tuple[str, ...]
+    remedy: tuple[tuple[str, ...], ...] = ()
+    answer: int | None = None
+    headers: Mapping[str, str] = field(default_factory=dict)
+    one_database: bool = False
+    #: Whether it is about the jobs of a destination or topic. The others begin when the random faults have ended.
+    has_jobs: bool = True
+
+    def fits(self, features: Collection[str]) -> bool:
+        """Whether an installation with these features can have it."""
+        if self.name == "misconfigured":
+            return "until_idle" not in features
+        return "databases" in features or not (self.one_database or self.name == "silent")
+
+
+INCIDENTS = {
+    each.name: each
+    for each in (
+        Incident("down", _FAILING, _RETRY, 503),
+        Incident("held", _FAILING, _RETRY, 429, {"Retry-After": "3600"}),
+        Incident("refusing", _FAILING, _RETRY, 401),
+        Incident("hanging", _FAILING, _RETRY, HANGS),
+        Incident("partial", _FAILING, _RETRY, 500, one_database=True),
+        Incident("fatal", ("dead_letters",), (("dead", "redrive", "--destination={name}", "--force", "--yes"),), 422),
+        Incident("paused", ("destination_paused",), (("resume", "{name}"),)),
+        Incident("unrouted", ("jobs_unrouted",), (("sync",), ("route",))),
+        # A server does not answer; one replica has a file that it refuses.
+        Incident("silent", ("database_unavailable",), has_jobs=False),
+        Incident("misconfigured", ("configuration_refused",), has_jobs=False),
+    )
+}

@@ -1,0 +1,204 @@
+"""The oracles of progress, effect and truth. No I/O; all times are monotonic seconds.
+
+A job's *wait* is the time that no excuse covers. So a fault takes nothing from the bound of the jobs that it does not
+concern, and a machine that stands still makes nobody late.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from tests.stress.chaos.incidents import INCIDENTS, STEADY
+from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.receiver import Arrival
+
+# One or two jobs that fail after deliveries are "a retry" for a minute, and no finding (docs/operate/status.md).
+_A_RETRY_S, _SEVERAL = 60.0, 3
+# These explain the wait of any job in their database, and these that of any job of their destination.
+_OF_ALL = ("database_unavailable", "no_replica", "replica_failing", "tables_unusable")
+_OF_ANY = ("jobs_overdue", "destination_failing", "jobs_failing", "endpoints_overdue", "endpoints_failing")
+
+
+class Expected(NamedTuple):
+    """A job that must arrive, because it was committed or a `command` has said so, at `since_s`.
+
+    A request that began before `after_s` does not count. Without a finite `bound_s` any request does, at any time.
+    """
+
+    database: str
+    destination: str
+    job: int
+    since_s: float
+    bound_s: float
+    command: str = ""
+    after_s: float = -math.inf
+
+
+@dataclass
+class Excuse:
+    """A time in which jobs may wait: those of one `database`, one `destination` or these `jobs`, or all.
+
+    An `incident` is no excuse for a missing finding. It ends when the `command` that repairs it has returned.
+    """
+
+    began_s: float
+    ended_s: float = math.inf
+    database: str | None = None
+    destination: str | None = None
+    jobs: frozenset[int] | None = None
+    incident: str = ""
+    command: str = ""
+
+    def concerns(self, each: Expected) -> bool:
+        """Whether it is about this job."""
+        if self.database not in {None, each.database} or self.destination not in {None, each.destination}:
+            return False
+        return self.jobs is None or each.job in self.jobs
+
+
+@dataclass
+class Pause:
+    """A pause that `relay pause` has confirmed. The jobs above `last_job` were inserted after that."""
+
+    database: str
+    destination: str
+    last_job: int
+    ended_s: float = math.inf
+
+
+class Inspection(NamedTuple):
+    """What `relay status` said between two times: the code and subject of each finding, by database."""
+
+    began_s: float
+    ended_s: float
+    findings: Mapping[str, set[tuple[str, str]]]
+
+
+@dataclass
+class Journal:
+    """What the application, the operators and the faults have done."""
+
+    expected: list[Expected] = field(default_factory=list)
+    excuses: list[Excuse] = field(default_factory=list)
+    pauses: list[Pause] = field(default_factory=list)
+    #: When each revision of the steady destination's URL was written to the files.
+    reloads: dict[int, float] = field(default_factory=dict)
+    inspections: list[Inspection] = field(default_factory=list)
+    #: The times in which the machine stood still, in their order.
+    stalls: list[tuple[float, float]] = field(default_factory=list)
+
+    def running_s(self, since_s: float, until_s: float, excuses: Iterable[Excuse] = ()) -> float:
+        """The seconds between two times that neither a stall nor one of these excuses covers."""
+        left_s, reached_s = 0.0, since_s
+        for began_s, ended_s in sorted([*self.stalls, *((each.began_s, each.ended_s) for each in excuses)]):
+            if began_s >= until_s:
+                break
+            left_s += max(0.0, began_s - reached_s)
+            reached_s = max(reached_s, ended_s)
+        return left_s + max(0.0, until_s - reached_s)
+
+    def unmet(self, arrivals: Sequence[Arrival]) -> list[Expected]:
+        """The jobs that have not arrived, and have no excuse that lasts."""
+        arrived_s = _arrival_times(arrivals)
+        lasting = [each for each in self.excuses if each.ended_s == math.inf]
+        waiting = (each for each in self.expected if arrived_s(each) == math.inf)
+        return [each for each in waiting if not any(excuse.concerns(each) for excuse in lasting)]
+
+
+def judge(journal: Journal, arrivals: Sequence[Arrival], ended_s: float, verdict: Verdict) -> None:
+    """Adds to the verdict what is late, what a command has not brought about, and what no finding has explained."""
+    arrived_s = _arrival_times(arrivals)
+    for each in journal.expected:
+        _progress(each, min(arrived_s(each), ended_s), journal, verdict)
+    for each in journal.unmet(arrivals):
+        verdict.ineffective += 1
+        verdict.faults.append(f"{_job(each)} never arrived{_after(each, journal)}")
+    for inspection in journal.inspections:
+        _truth(
+            inspection, [each for each in journal.expected if arrived_s(each) > inspection.ended_s], journal, verdict
+        )
+    for sentence in _of_pauses(journal, arrivals):
+        verdict.ineffective += 1
+        verdict.faults.append(sentence)
+
+
+def judge_reloads(
+    journal: Journal,
+    arrivals: Sequence[Arrival],
+    bound_s: float,
+    freezes: Sequence[tuple[str, float, float]],
+    verdict: Verdict,
+) -> None:
+    """Counts as late each request to a URL that was replaced in the file more than `bound_s` before."""
+    for each in arrivals:
+        if each.destination == STEADY and (written_s := journal.reloads.get(each.revision + 1)):
+            frozen = [Excuse(began_s, ended_s) for name, began_s, ended_s in freezes if name == each.replica]
+            if (old_s := journal.running_s(written_s, each.began_s, frozen)) > bound_s:
+                verdict.late += 1
+                verdict.delays.append(f"{each.replica} used a URL {old_s:.1f} s after it was replaced in the file")
+
+
+def _arrival_times(arrivals: Sequence[Arrival]) -> Callable[[Expected], float]:
+    by_job: dict[tuple[str, int], list[Arrival]] = defaultdict(list)
+    for each in arrivals:
+        by_job[each.database, each.sequence].append(each)
+
+    def arrived_s(job: Expected) -> float:
+        requests = (each for each in by_job.get((job.database, job.job), ()) if each.began_s >= job.after_s)
+        return min((e.began_s for e in requests if e.status == 204 or job.bound_s == math.inf), default=math.inf)
+
+    return arrived_s
+
+
+def _progress(each: Expected, until_s: float, journal: Journal, verdict: Verdict) -> None:
+    waited_s = journal.running_s(each.since_s, until_s, (e for e in journal.excuses if e.concerns(each)))
+    verdict.awaited += 1
+    verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / each.bound_s))
+    if waited_s > each.bound_s:
+        verdict.late += 1
+        after = _after(each, journal)
+        verdict.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {each.bound_s:.1f} s")
+
+
+def _truth(inspection: Inspection, waiting: Sequence[Expected], journal: Journal, verdict: Verdict) -> None:
+    at_s = inspection.began_s
+    overdue: dict[tuple[str, str], list[tuple[Expected, float]]] = defaultdict(list)
+    for each in waiting:
+        excuses = [excuse for excuse in journal.excuses if excuse.concerns(each) and not excuse.incident]
+        if (waited_s := journal.running_s(each.since_s, at_s, excuses)) > each.bound_s:
+            overdue[each.database, each.destination].append((each, waited_s))
+    for (database, destination), jobs in overdue.items():
+        first, waited_s = jobs[0]
+        standing = [e for e in journal.excuses if e.incident and e.concerns(first) and e.began_s < at_s < e.ended_s]
+        codes = [code for each in standing for code in INCIDENTS[each.incident].codes] or _OF_ANY
+        if "jobs_failing" in codes and len(jobs) < _SEVERAL and waited_s < _A_RETRY_S:
+            continue
+        if (found := inspection.findings.get(database)) is None:
+            continue  # it has left the list
+        subjects = {destination, "routing", "endpoints"}
+        if any(code in _OF_ALL or (code in codes and subject in subjects) for code, subject in found):
+            verdict.explained += len(jobs)
+            continue
+        verdict.unexplained += len(jobs)
+        sentence = f"{_job(first)} and {len(jobs) - 1} more had waited {waited_s:.1f} s, with only the findings"
+        # Without an incident they are merely late, which a slow machine can cause.
+        (verdict.faults if standing else verdict.delays).append(f"{sentence} {sorted(found)}")
+
+
+def _of_pauses(journal: Journal, arrivals: Sequence[Arrival]) -> Iterator[str]:
+    for pause in journal.pauses:
+        for each in arrivals:
+            is_paused = (each.database, each.destination) == (pause.database, pause.destination)
+            if is_paused and each.sequence > pause.last_job and each.began_s < pause.ended_s:
+                yield f"job {each.sequence} of {each.destination} was inserted and sent after `relay pause`"
+
+
+def _job(each: Expected) -> str:
+    return f"job {each.job} of {each.destination}" + (f" in {each.database}" if each.database else "")
+
+
+def _after(each: Expected, journal: Journal) -> str:
+    repairs = (e.command for e in journal.excuses if e.command and e.concerns(each) and e.ended_s > each.since_s)
+    return f" after `relay {command}`" if (command := each.command or next(repairs, "")) else ""

@@ -1,0 +1,91 @@
+"""What operators do with the command line. Whatever a command reports as done is entered in the journal."""
+
+import json
+import math
+import time
+
+from tests.stress.chaos.databases import Member
+from tests.stress.chaos.deployment import Deployment
+from tests.stress.chaos.incidents import STEADY
+from tests.stress.chaos.liveness import Expected, Inspection, Journal, Pause
+
+_LAST_JOB = b"SELECT pg_sequence_last_value(pg_get_serial_sequence('outbox.job', 'id'))"
+_JOBS = b"SELECT id FROM outbox.job WHERE destination = %s AND status = %s ORDER BY id"
+_REPLAY = ("--since=1h", "--yes", "--rate=1000")
+
+
+class Operators:
+    """Each command is for one database, so that its exit code says what has become of that one."""
+
+    def __init__(self, fleet: Deployment, journal: Journal) -> None:
+        #: How many commands of each kind have reported success.
+        self.done: dict[str, int] = {}
+        self._fleet = fleet
+        self._journal = journal
+        self._unresumed: list[tuple[Member, str]] = []
+
+    async def command(self, member: Member | None, *arguments: str) -> bool:
+        """Runs a command for one database, or for all. Returns whether it has succeeded."""
+        database = [f"--database={member.name}"] if member and member.name else []
+        code, _ = await self._fleet.command(*arguments, *database)
+        if code == 0:
+            verb = arguments[1] if arguments[0] in {"job", "dead"} else arguments[0]
+            self.done[verb] = self.done.get(verb, 0) + 1
+        return code == 0
+
+    async def pause(self, member: Member, destination: str) -> None:
+        """Pauses a destination."""
+        self._unresumed.append((member, destination))
+        if await self.command(member, "pause", destination):
+            [[last_job]] = await member.rows(_LAST_JOB)
+            self._journal.pauses.append(Pause(member.name, destination, last_job or 0))
+
+    async def resume(self, member: Member, destination: str) -> bool:
+        """Resumes a destination."""
+        for each in self._journal.pauses:
+            if (each.database, each.destination) == (member.name, destination):
+                each.ended_s = min(each.ended_s, time.monotonic())
+        if resumed := await self.command(member, "resume", destination):
+            self._unresumed = [each for each in self._unresumed if each != (member, destination)]
+        return resumed
+
+    async def resume_the_rest(self, but: str) -> None:
+        """Repeats the resumes that a fault has made fail."""
+        for member, destination in set(self._unresumed):
+            if destination != but and not member.left:
+                await self.resume(member, destination)
+
+    async def redrive(self, member: Member, destination: str) -> None:
+        """Redrives the dead letters of a destination that fails at random, so they need only be tried again."""
+        if ids := [id_ for (id_,) in await member.rows(_JOBS, destination, "dead")]:
+            await self._sends(member, destination, ids, ("dead", "redrive", "--force", "--yes", *map(str, ids)))
+
+    async def replay(self, member: Member, destination: str) -> None:
+        """Sends the delivered jobs of a destination again; of one that fails at random, only the first 30."""
+        if destination != STEADY:
+            await self.command(member, "replay", f"--destination={destination}", "--limit=30", *_REPLAY)
+            return
+        ids = [id_ for (id_,) in await member.rows(_JOBS, destination, "done")]
+        await self._sends(member, destination, ids, ("replay", f"--destination={destination}", *_REPLAY))
+
+    async def _sends(self, member: Member, destination: str, ids: list[int], arguments: tuple[str, ...]) -> None:
+        began_s = time.monotonic()
+        if await self.command(member, *arguments):
+            bound_s = member.canaries.bound_s if destination == STEADY else math.inf
+            said = (time.monotonic(), bound_s, " ".join(arguments[:2]), began_s)
+            self._journal.expected += [Expected(member.name, destination, id_, *said) for id_ in ids]
+
+    def reload(self) -> None:
+        """Gives the steady destination a new URL."""
+        self._fleet.revision += 1
+        self._fleet.reload()
+        self._journal.reloads[self._fleet.revision] = time.monotonic()
+        self.done["reload"] = self._fleet.revision
+
+    async def inspect(self) -> Inspection:
+        """Runs `relay status`. If it fails for a single database, its error counts as the finding."""
+        began_s = time.monotonic()
+        _, said = await self._fleet.command("status", "--json")
+        lines = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
+        found = {each.get("database") or "": {(f["code"], f["subject"]) for f in each["findings"]} for each in lines}
+        return Inspection(began_s, time.monotonic(), found or {"": {("database_unavailable", said)}})

@@ -1,0 +1,134 @@
+"""Sets up an installation: its servers, poolers, databases, receiver and replicas."""
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+import trustme
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.local.sandbox import Sandbox
+from tests.stress.chaos import settings, stalls
+from tests.stress.chaos.balancer import Balancer
+from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
+from tests.stress.chaos.deployment import Deployment, Runs
+from tests.stress.chaos.installation import DEADLINE_S, Installation
+from tests.stress.chaos.listing import Listing
+from tests.stress.chaos.liveness import Excuse, Journal
+from tests.stress.chaos.operators import Operators
+from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.receiver import Receiver
+from tests.support.configuration import Groups, merged
+from tests.support.pooler import pgbouncer
+from tests.support.postgres import Postgres
+
+#: After an error, a loop of a replica tries again within 5 s and a half of that.
+RECONNECT_S = 8.0
+# A crash is to find claims that are in memory alone: the log's writer would write them within 0.2 s.
+_SERVER = {"fsync": "off", "wal_writer_delay": "10s", "max_connections": "500"}
+# A database can be dropped only when the pooler has closed its idle connections.
+_POOLER = f"server_idle_timeout = 2\n[users]\n{LISTENER} = pool_mode=session\n"
+
+
+@dataclass
+class Site:
+    """A running installation. `members` grows when a database joins, and only several have a `listing`."""
+
+    installation: Installation
+    servers: list[Server]
+    members: list[Member]
+    listing: Listing | None
+    receiver: Receiver
+    balancer: Balancer
+    fleet: Deployment
+    operators: Operators
+    journal: Journal
+
+    def served(self, server: Server | None = None) -> list[Member]:
+        """The databases that have not left the list: all, or those of one server."""
+        return [each for each in self.members if not each.left and server in (None, each.server)]
+
+    @contextlib.contextmanager
+    def excused(self, server: Server) -> Iterator[None]:
+        """The jobs of a server may wait from now until the replicas have had time to connect again."""
+        # Each run reads the list anew, so it cannot do without that server.
+        has_list = server is self.servers[0] and self.installation.has("until_idle")
+        excuses = [Excuse(time.monotonic(), database=each.name) for each in self.served(None if has_list else server)]
+        self.journal.excuses += excuses
+        try:
+            yield
+        finally:
+            for each in excuses:
+                each.ended_s = time.monotonic() + RECONNECT_S
+
+    @contextlib.asynccontextmanager
+    async def outage(self, server: Server) -> AsyncIterator[None]:
+        """Takes the server's turn for a fault during which no replica can write an outcome there."""
+        async with server.turn:
+            began = datetime.now(UTC)
+            yield
+            for member in self.members:
+                if member.server is server:
+                    member.blows.append(Blow("%", began, datetime.now(UTC)))
+
+
+@contextlib.asynccontextmanager
+async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator[Site]:
+    """Yields the installation, synced and with its replicas started. Its application has not started."""
+    async with contextlib.AsyncExitStack() as stack:
+        servers = [_server(stack, installation) for _ in range(3 if installation.has("databases") else 1)]
+        await asyncio.gather(*(server.prepare(installation) for server in servers))
+        shaped = settings.shaped(installation)
+        receiver = Receiver(installation.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
+        tls, ca_file = _tls(sandbox.path) if installation.has("https") else (None, None)
+        stack.push_async_callback((await receiver.start(tls)).cleanup)
+        balancer, journal = Balancer(f"{installation.seed}-balancer"), Journal()
+        stack.push_async_callback((await balancer.start()).cleanup)
+        origin = f"{'https' if tls else 'http'}://127.0.0.1:{receiver.port}"
+        make = partial(Member, installation=installation, journal=journal, origin=origin, wake=balancer.wake)
+        listing = Listing(servers, make, journal) if installation.has("databases") else None
+        if listing is None:
+            members = [make("", servers[0])]
+            await members[0].create()
+            dsn = partial(servers[0].dsn, members[0].dbname)
+            where: Groups = {"database": {"dsn": dsn(), "listen_dsn": dsn(LISTENER)}}
+        else:
+            await listing.begin(installation.quiet_databases)
+            members, where = listing.members, {"databases": listing.settings}
+        stack.callback(lambda: [each.close() for each in members])
+
+        def groups(**state: bool) -> Groups:
+            return merged(settings.groups(installation, origin, ca_file, **state), where)
+
+        fleet = (Runs if installation.has("until_idle") else Deployment)(sandbox, installation, groups, balancer.port)
+        stack.callback(fleet.kill_all)
+        balancer.ready = fleet.ready
+        await fleet.sync()
+        for name in fleet.names:
+            await fleet.start(name)
+        stack.callback(asyncio.create_task(stalls.watch(fleet.pids, journal.stalls)).cancel)
+        operators = Operators(fleet, journal)
+        yield Site(installation, servers, members, listing, receiver, balancer, fleet, operators, journal)
+
+
+def _server(stack: contextlib.AsyncExitStack, installation: Installation) -> Server:
+    home = stack.enter_context(Sandbox())
+    postgres = stack.enter_context(Postgres(home, tcp=True, options=_SERVER))
+    if not installation.has("pooler"):
+        return Server(postgres, postgres.port)
+    pooled = stack.enter_context(pgbouncer(home, postgres.dsn(), (LOGIN, LISTENER), further=_POOLER))
+    return Server(postgres, int(conninfo_to_dict(pooled)["port"]))
+
+
+def _tls(folder: Path) -> tuple[ssl.SSLContext, Path]:
+    """The receiver's context, and the file with its authority."""
+    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert("127.0.0.1").configure_cert(context)
+    authority.cert_pem.write_to_path(folder / "ca.pem")
+    return context, folder / "ca.pem"

@@ -1,0 +1,163 @@
+"""Brings about the incidents of a run, lets them stand, and repairs them as their findings advise."""
+
+import asyncio
+import random
+import signal
+import time
+from collections.abc import Callable, Sequence
+
+from tests.stress.chaos import outages
+from tests.stress.chaos.databases import Member
+from tests.stress.chaos.incidents import INCIDENTS, STEADY, Incident
+from tests.stress.chaos.liveness import Excuse
+from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.site import RECONNECT_S, Site
+
+# The incidents stand for a bound after the random faults, but for no longer than this.
+_LONGEST_S = 35.0
+# How long the run waits for what should long have happened.
+_PATIENCE_S = 60.0
+_RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
+_DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
+
+
+class Standing:
+    """The random faults soon excuse most waits. When they have ended, only the incidents remain, and excuse few."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._journal = site.journal
+        self._incidents = site.installation.broken
+        self._rng = random.Random(f"{site.installation.seed}-incidents")
+        self._excuses: dict[str, list[Excuse]] = {each.name: [] for each in self._incidents}
+
+    async def begin(self, seconds: float) -> None:
+        """Breaks each destination before its first job, or within the first half of so many seconds."""
+        times = {each.name: self._rng.choice((0.0, self._rng.uniform(0.0, seconds / 2))) for each in self._incidents}
+        await asyncio.gather(*(self._break(each, times[each.name]) for each in self._incidents if each.has_jobs))
+
+    async def _break(self, incident: Incident, in_s: float) -> None:
+        site, name = self._site, incident.name
+        await asyncio.sleep(0.0 if name == "unrouted" else in_s)
+        # The first database never leaves the list.
+        database = site.members[0].name if incident.one_database else None
+        self._excuse(name, Excuse(time.monotonic(), database=database, destination=name))
+        if incident.answer is not None:
+            site.receiver.broken[name] = (incident, database)
+        elif name == "paused":
+            await asyncio.gather(*(site.operators.pause(each, name) for each in site.members[:3] if not each.left))
+
+    def _excuse(self, incident: str, excuse: Excuse) -> None:
+        excuse.incident = incident
+        self._excuses[incident].append(excuse)
+        self._journal.excuses.append(excuse)
+
+    async def stand(self, verdict: Verdict) -> None:
+        """Adds the incidents without jobs, waits for a bound, looks at the findings, and ends those incidents."""
+        site = self._site
+        refuser, began_s = site.fleet.names[0], time.monotonic()
+        if "misconfigured" in self._excuses:
+            site.fleet.write(refuser, retention={"sweep_s": "never"})
+        if "silent" in self._excuses:
+            async with site.outage(site.servers[1]):
+                for each in site.served(site.servers[1]):
+                    self._excuse("silent", Excuse(began_s, database=each.name))
+                try:
+                    outages.signal_all(site.servers[1].postgres, signal.SIGSTOP)
+                    await self._wait_and_inspect()
+                finally:
+                    outages.signal_all(site.servers[1].postgres, signal.SIGCONT)
+            # After so long, a replica tries a sleeping database only once a minute, unless it is asked to.
+            for excuse in self._excuses["silent"]:
+                excuse.ended_s = time.monotonic() + RECONNECT_S
+            for each in site.served(site.servers[1]):
+                each.wake()
+        else:
+            await self._wait_and_inspect()
+        if "misconfigured" in self._excuses:
+            self._judge_refusal(verdict)
+            site.fleet.write(refuser)
+
+    async def _wait_and_inspect(self) -> None:
+        seconds = min(_LONGEST_S, RECONNECT_S + max(each.canaries.bound_s for each in self._site.members))
+        await self._until(lambda: False, seconds)
+        self._journal.inspections.append(await self._site.operators.inspect())
+
+    def _judge_refusal(self, verdict: Verdict) -> None:
+        found = {code for each in self._journal.inspections[-1].findings.values() for code, _ in each}
+        if not found.issuperset(INCIDENTS["misconfigured"].codes):
+            verdict.unexplained += 1
+            verdict.faults.append(f"a replica has refused its file, and the findings are only {sorted(found)}")
+
+    async def repair(self, verdict: Verdict) -> None:
+        """Repairs the receivers, runs the remedies, and waits for the jobs. The application must have stopped."""
+        site = self._site
+        site.receiver.broken.clear()
+        # A request that has met the broken receiver must be settled first, or its retry would come after the remedy.
+        end_s = time.monotonic() + 3 * _PATIENCE_S
+        while await self._has_running() and time.monotonic() < end_s:
+            await asyncio.sleep(0.3)
+        # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
+        for each in self._incidents:
+            if each.has_jobs and each.name != "unrouted":
+                await self._remedy(each, verdict)
+        await self._all_arrived()
+        await site.operators.replay(self._rng.choice(site.served()), STEADY)
+        await self._all_arrived()
+        if "unrouted" in self._excuses:
+            await self._remedy(INCIDENTS["unrouted"], verdict)
+            await self._all_arrived()
+
+    async def _all_arrived(self) -> None:
+        await self._until(lambda: not self._journal.unmet(self._site.receiver.arrivals), _PATIENCE_S)
+
+    async def _has_running(self) -> bool:
+        names = [each.name for each in self._incidents]
+        return any([(await each.rows(_RUNNING, names)) != [(0,)] for each in self._site.served()])
+
+    async def _remedy(self, incident: Incident, verdict: Verdict) -> None:
+        site = self._site
+        if incident.name == "unrouted":
+            site.fleet.routed = True
+            site.fleet.reload()
+        for pause in self._journal.pauses:
+            if pause.destination == incident.name:
+                pause.ended_s = min(pause.ended_s, time.monotonic())
+        for words in incident.remedy:
+            arguments = [word.format(name=incident.name) for word in words]
+            # These two work on all databases at once.
+            members: Sequence[Member | None] = [None] if words[0] in {"resume", "sync"} else site.served()
+            for member in members:
+                if not await site.operators.command(member, *arguments):
+                    verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
+        # A replica learns of the new destination from its file.
+        after_s = site.installation.reload_s if incident.name == "unrouted" else 0.0
+        for excuse in self._excuses[incident.name]:
+            excuse.ended_s = time.monotonic() + after_s
+            excuse.command = " && relay ".join(" ".join(words).format(name=incident.name) for words in incident.remedy)
+
+    async def judge_all_clear(self, verdict: Verdict) -> None:
+        """Once all is delivered, only dead letters and expired jobs may have a finding, and dead letters must."""
+        site, began_s = self._site, time.monotonic()
+        while True:
+            findings = (await site.operators.inspect()).findings
+            wrong = {}
+            for member in site.served():
+                dead = {("dead_letters", name) for (name,) in await member.rows(_DEAD) if not name.startswith("ep.")}
+                found = findings.get(member.name, {("database_unavailable", "")}) - {("jobs_expired", "rules")}
+                wrong |= {(member.name, *each): each in found for each in found ^ dead}
+            if not wrong or self._journal.running_s(began_s, time.monotonic()) > site.members[0].canaries.bound_s:
+                break
+            await asyncio.sleep(1.0)
+        verdict.unexplained += len(wrong)
+        verdict.faults += [
+            f"after the repair, {name or 'the database'} {'has' if has else 'lacks'} the finding {code} for {subject}"
+            for (name, code, subject), has in wrong.items()
+        ]
+
+    async def _until(self, holds: Callable[[], bool], seconds: float) -> None:
+        """Waits for so many seconds of the machine's running, but for at most three times as long."""
+        began_s = now_s = time.monotonic()
+        while not holds() and self._journal.running_s(began_s, now_s) < seconds and now_s - began_s < 3 * seconds:
+            await asyncio.sleep(0.3)
+            now_s = time.monotonic()
