@@ -176,9 +176,10 @@ versions: $(READY) ## run tests with the lowest and the newest allowed versions 
 
 ### Load and faults (tests/stress)
 
-chaos: SECONDS = 60
-chaos: $(READY) ## inject random faults into three replicas for SECONDS=60; DATABASES=6: on three servers; UNTIL_IDLE=1 SEED= JSON=1
-	@$(BIN)/python -m tests.stress.chaos --seconds $(SECONDS) $(if $(DATABASES),--databases $(DATABASES)) $(if $(UNTIL_IDLE),--until-idle) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+chaos: SECONDS = 25
+chaos: $(READY) ## let SEED= choose an installation and its faults; WITH='sleep pooler' WITHOUT= SECONDS=25 RUNS= ALLOW_LATE=1 JSON=1 ARGS=
+	@$(BIN)/python -m tests.stress.chaos --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(RUNS),--runs $(RUNS)) \
+		--with $(WITH) --without $(WITHOUT) $(if $(ALLOW_LATE),--allow-late) $(if $(JSON),--json) $(ARGS)
 
 histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped inside its statement; SEED= JSON=1 BROKEN=1: expect a planted fault
 	@$(BIN)/python -m tests.stress.histories --count $(COUNT) $(if $(SEED),--seed $(SEED)) $(if $(BROKEN),--broken) $(if $(JSON),--json)

@@ -21,6 +21,8 @@ RETURNING id
 """
 # The longest wait of a circuit breaker, which another database's failures can open (docs/design/databases.md).
 _PROBE_S = 75.0
+# A quiet database has jobs only for these incidents, which must not keep it awake.
+_HOLD_BACK = ("down", "held")
 
 
 class Canaries(Producer):
@@ -33,10 +35,11 @@ class Canaries(Producer):
         self.bound_s = installation.bound_s(quiet=quiet)
         self._journal = journal
         self._origin = origin
-        self._topics = [each.name for each in installation.broken if each.has_jobs]
+        broken = [each.name for each in installation.broken if each.has_jobs]
+        self._topics = [name for name in broken if not quiet or name in _HOLD_BACK]
         self._has_endpoint = installation.has("endpoints")
         self._lacks_endpoint = self._has_endpoint
-        self._pause_s = (2.0, 10.0) if quiet else (0.3, 6.0) if installation.sleeps else (0.2, 1.5)
+        self._pause_s = (3.0, 15.0) if quiet else (0.3, 6.0) if installation.sleeps else (0.2, 1.5)
         self._numbers = count()
 
     async def _transaction(self, connection: AsyncConnection) -> None:

@@ -126,9 +126,7 @@ class Installation:
         if not (self.sleeps and self.has("databases")) or rivals <= 0:
             return 0.0
         # A database keeps its place until its requests have ended, and for a whole turn if it has steady work.
-        works = not quiet or ("refusing" in self.incidents and self.retry_base_s < _TURN_S)
-        hangs = not quiet or "hanging" in self.incidents
-        return rivals / self.max_awake * ((_TURN_S if works else _WAKING_S) + (DEADLINE_S if hangs else 0.0))
+        return rivals / self.max_awake * (_WAKING_S if quiet else _TURN_S + DEADLINE_S)
 
 
 def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()) -> Installation:

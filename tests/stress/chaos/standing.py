@@ -4,10 +4,9 @@ import asyncio
 import random
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from tests.stress.chaos import outages
-from tests.stress.chaos.databases import Member
 from tests.stress.chaos.incidents import INCIDENTS, STEADY, Incident
 from tests.stress.chaos.liveness import Excuse
 from tests.stress.chaos.oracle import Verdict
@@ -123,11 +122,12 @@ class Standing:
         for pause in self._journal.pauses:
             if pause.destination == incident.name:
                 pause.ended_s = min(pause.ended_s, time.monotonic())
+        names = {each.database for each in self._journal.expected if each.destination == incident.name}
+        affected = [each for each in site.served() if each.name in names]
         for words in incident.remedy:
             arguments = [word.format(name=incident.name) for word in words]
             # These two work on all databases at once.
-            members: Sequence[Member | None] = [None] if words[0] in {"resume", "sync"} else site.served()
-            for member in members:
+            for member in [None] if words[0] in {"resume", "sync"} else affected:
                 if not await site.operators.command(member, *arguments):
                     verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
         # A replica learns of the new destination from its file.

@@ -91,7 +91,7 @@ def test_only_a_deleted_endpoint_may_lose_its_jobs(reason: str, lost: int, *, de
 def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
     verdict = oracle.Verdict(0)
     judge(RECORD, [], verdict)
-    assert "no endpoint got a job: the run does not test tenants" in verdict.untested()
+    assert "no endpoint got a job: the run does not test tenants" in verdict.untested(["endpoints"])
 
 
 def test_an_endpoint_keeps_its_lanes_when_its_url_changes(sandbox: Sandbox) -> None:

@@ -1,0 +1,24 @@
+"""What a seed of the chaos run chooses."""
+
+from dataclasses import replace
+
+from tests.stress.chaos.installation import FEATURES, REFUSED, chosen, pairs_missing
+
+
+def test_sixty_seeds_have_every_pair_of_features_that_the_relay_accepts():
+    installations = [chosen(seed) for seed in range(60)]
+    assert pairs_missing(installations) == []
+    assert not any(set(REFUSED) <= set(each.features) for each in installations)
+
+
+def test_a_pair_that_no_run_had_is_reported():
+    all_but = [
+        replace(chosen(1), features=tuple(each for each in FEATURES if each != name)) for name in ("sleep", "https")
+    ]
+    assert pairs_missing(all_but) == [("sleep", "https")]
+
+
+def test_forcing_a_feature_changes_no_other_choice():
+    with_, without = chosen(5, with_=["https"]), chosen(5, without=["https"])
+    assert set(with_.features) - set(without.features) == {"https"}
+    assert replace(with_, features=()) == replace(without, features=())

@@ -1,0 +1,119 @@
+"""The oracles of progress, effect and truth find what they are for, and nothing else."""
+
+import math
+
+import pytest
+
+from tests.stress.chaos.liveness import Excuse, Expected, Inspection, Journal, Pause, judge, judge_reloads
+from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.receiver import Arrival
+
+BOUND_S, END_S = 10.0, 200.0
+JOB = Expected("north", "steady", 1, 0.0, BOUND_S)
+
+
+def arrival(job, at_s, status=204, **more):
+    request = {"redrive": False, "attempt": 1, "began_s": at_s, "status": status, "database": job.database, **more}
+    return Arrival(job.destination, job.job, None, "", b"", "a", **request)
+
+
+def verdict_on(journal, *arrivals):
+    verdict = Verdict(0)
+    judge(journal, arrivals, END_S, verdict)
+    return verdict
+
+
+@pytest.mark.parametrize(("at_s", "late"), [(9.9, 0), (10.1, 1)])
+def test_a_job_is_late_after_its_bound(at_s, late):
+    verdict = verdict_on(Journal([JOB]), arrival(JOB, at_s))
+    assert (verdict.late, len(verdict.delays), verdict.faults) == (late, late, [])
+
+
+@pytest.mark.parametrize(
+    ("excuse", "late"),
+    [
+        (Excuse(2, 8), 0),
+        (Excuse(2, 8, "north", "steady", frozenset({1})), 0),
+        (Excuse(2, 6), 1),
+        (Excuse(2, 8, database="south"), 1),
+        (Excuse(2, 8, destination="down"), 1),
+        (Excuse(2, 8, jobs=frozenset({2})), 1),
+        (Excuse(16, 30), 1),
+    ],
+)
+def test_an_excuse_covers_only_its_own_jobs_and_time(excuse, late):
+    assert verdict_on(Journal([JOB], [excuse]), arrival(JOB, 15)).late == late
+
+
+def test_a_stall_and_an_excuse_at_the_same_time_count_once():
+    assert Journal(stalls=[(1, 4), (6, 7)]).running_s(0, 10, [Excuse(3, 5)]) == 5
+
+
+@pytest.mark.parametrize("wrong", [{"status": 500}, {"job": JOB._replace(database="south")}])
+def test_a_refused_request_or_that_of_another_database_is_no_arrival(wrong):
+    verdict = verdict_on(Journal([JOB]), arrival(**{"job": JOB, "at_s": 1} | wrong))
+    assert (verdict.ineffective, verdict.faults) == (1, ["job 1 of steady in north never arrived"])
+
+
+def test_the_job_of_a_database_that_has_left_need_not_arrive():
+    verdict = verdict_on(Journal([JOB], [Excuse(1, database="north")]))
+    assert (verdict.late, verdict.faults) == (0, [])
+
+
+def test_a_delivery_from_before_a_replay_is_not_its_effect():
+    replayed = JOB._replace(since_s=6, command="replay", after_s=5)
+    verdict = verdict_on(Journal([replayed]), arrival(JOB, 1))
+    assert verdict.faults == ["job 1 of steady in north never arrived after `relay replay`"]
+
+
+def test_a_redriven_job_of_a_failing_destination_need_only_be_tried():
+    redriven = JOB._replace(bound_s=math.inf, command="dead redrive")
+    verdict = verdict_on(Journal([redriven]), arrival(JOB, 150, status=500))
+    assert (verdict.late, verdict.faults) == (0, [])
+
+
+@pytest.mark.parametrize(("job", "at_s", "ineffective"), [(8, 3, 1), (7, 3, 0), (8, 6, 0)])
+def test_a_pause_keeps_later_jobs_back_until_the_resume(job, at_s, ineffective):
+    journal = Journal(pauses=[Pause("north", "steady", last_job=7, ended_s=5)])
+    assert verdict_on(journal, arrival(JOB._replace(job=job), at_s)).ineffective == ineffective
+
+
+@pytest.mark.parametrize(
+    ("at_s", "freezes", "late"), [(8, [], 1), (6, [], 0), (8, [("a", 2, 5)], 0), (8, [("b", 2, 5)], 1)]
+)
+def test_a_replaced_url_is_used_only_until_a_replica_can_have_reloaded(at_s, freezes, late):
+    verdict = Verdict(0)
+    judge_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, verdict)
+    assert verdict.late == late
+
+
+def inspected(findings, *, jobs=3, at_s=30):
+    """The verdict on jobs that wait for a receiver that is down, and arrive after its repair."""
+    waiting = [Expected("north", "down", id_, 0.0, BOUND_S) for id_ in range(jobs)]
+    incident = Excuse(0, 100, destination="down", incident="down")
+    journal = Journal(waiting, [incident], inspections=[Inspection(at_s, at_s + 1, {"north": findings})])
+    return verdict_on(journal, *(arrival(each, 101) for each in waiting))
+
+
+@pytest.mark.parametrize(
+    ("findings", "unexplained"),
+    [
+        ({("destination_failing", "down")}, 0),
+        ({("database_unavailable", "north")}, 0),
+        (set(), 3),
+        ({("destination_failing", "another")}, 3),
+        ({("destination_paused", "down")}, 3),
+    ],
+)
+def test_a_job_beyond_its_bound_needs_a_finding_about_its_cause(findings, unexplained):
+    verdict = inspected(findings)
+    assert (verdict.unexplained, verdict.explained, bool(verdict.faults)) == (
+        unexplained,
+        3 - unexplained,
+        unexplained > 0,
+    )
+
+
+@pytest.mark.parametrize(("jobs", "at_s", "unexplained"), [(3, 9, 0), (2, 59, 0), (2, 61, 2)])
+def test_a_short_wait_and_a_few_retries_need_no_finding(jobs, at_s, unexplained):
+    assert inspected(set(), jobs=jobs, at_s=at_s).unexplained == unexplained
