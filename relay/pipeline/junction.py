@@ -14,6 +14,7 @@ from relay.pipeline.backlogs import Backlogs
 from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.slots import SharedSlots
+from relay.rules.flow.flow_control import State
 
 
 class Junction:
@@ -103,6 +104,16 @@ class Junction:
         for name, age_s in ages_s.items():
             if name in queues and queues[name].resume(asked_s - age_s, now_s):
                 self.dispatcher.reconsider(name)
+
+    def breakers(self, database: str) -> dict[str, tuple[State, float]]:
+        """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
+        now_s, found = time.monotonic(), {}
+        for name, each in self._backlogs.items():
+            flow = each.queue.flow_of(database, now_s)
+            if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
+                # The probe is for another database, so the breaker is as good as open for this one.
+                found[name] = ("open" if state == "half_open" else state, flow.wait_s(now_s))
+        return found
 
     def expects_call(self) -> bool:
         """Whether any destination is going to call a database; see `Waitlist.expects_call`."""

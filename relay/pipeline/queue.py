@@ -365,13 +365,17 @@ class DestinationQueue:
             return self.destination, last[1].detail
         return None
 
+    def flow_of(self, database: str, now_s: float) -> FlowControl:
+        """Returns the breaker that decides for a database: the destination's, or that of its own failures."""
+        return self.flow if self.flow.wait_s(now_s) else self.blame.breakers.get(database, self.flow)
+
     def abnormal(self, now_s: float, now_epoch_s: float, database: str = "") -> dict[str, object]:
         """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
         """
         found: dict[str, object] = {}
-        flow = self.flow if self.flow.wait_s(now_s) else self.blame.breakers.get(database, self.flow)
+        flow = self.flow_of(database, now_s)
         if (state := flow.state(now_s)) != "closed":
             found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
         if state == "held":

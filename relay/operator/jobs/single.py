@@ -118,7 +118,7 @@ class Jobs:
         found = []
         for state, rows in zip(states, operations, strict=True):
             name = state.destination or ""
-            condition = known.get(name) or unpublished(name, replicas, sleep)
+            condition = known.get(name) or unpublished(name, visits, replicas)
             if is_endpoint(name):
                 endpoint, visited = await self._endpoint(state), bool(sleep and sleep.endpoints)
                 reason = why_of_endpoint(

@@ -1,11 +1,11 @@
 """Whether the replicas have let go of a database, and look at it only in visits."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 from relay.database.row import Row
-from relay.rules.diagnosis.destination_condition import Condition
+from relay.rules.diagnosis.destination_condition import Condition, summarise
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +30,10 @@ def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
     return None if replicas else next((row.into(Asleep) for row in visits), None)
 
 
-def unpublished(name: str, replicas: Sequence[Row], sleep: Asleep | None) -> Condition | None:
+def unpublished(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Condition | None:
     """Returns the condition of a destination that no live replica has; None if nobody serves the database."""
-    if sleep:
-        return Condition(asleep=name in sleep.destinations)
-    return Condition() if replicas else None
+    if replicas or not visits:
+        return Condition() if replicas else None
+    [visit] = visits
+    states = [visit.breakers[name]] if name in visit.breakers else []
+    return replace(summarise(0, states, visit.now_epoch_s), asleep=name in visit.destinations)

@@ -169,7 +169,7 @@ async def status(database: Database, registered: int) -> Status:
     destinations = [
         replace(
             each,
-            condition=known.get(each.name) or unpublished(each.name, replicas, sleep),
+            condition=known.get(each.name) or unpublished(each.name, visits, replicas),
             last_5_min=traffic.get((each.name, 5)),
             last_hour=traffic.get((each.name, 60)),
             disagreement=disagreeing.get(each.name),

@@ -176,7 +176,7 @@ def _unsent(job: JobState, budget: int | None, condition: Condition | None, repl
             return "its row has no usable key or tenant, or cannot be sent whole; `relay capture` says what to do"
         return f"destination {job.destination} is neither registered nor in this configuration: check the spelling"
     if condition and condition.asleep:
-        return _ASLEEP
+        return obstacle(condition) or _ASLEEP
     everywhere = condition is None or condition.breaker == "closed" or condition.affected == condition.replicas
     if everywhere and (reason := obstacle(condition)):
         return reason

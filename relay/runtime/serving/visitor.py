@@ -105,7 +105,7 @@ class Visitor:
             [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             await self._compare()
-        return self._remember(visit, work, began_s)
+        return await self._remember(session, visit, work, began_s)
 
     async def look(self, database: Database, *, waking: bool = False) -> Answer:
         """Asks through the pool. `waking` is that of `Junction.held`."""
@@ -113,7 +113,7 @@ class Visitor:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
         [[visit], [work]] = await database.transact(("visit", parameters), ("visit_work", parameters))
-        return self._remember(visit, work, began_s)
+        return await self._remember(database, visit, work, began_s)
 
     async def _compare(self) -> None:
         section = self._section
@@ -134,7 +134,7 @@ class Visitor:
             await self._compare()
             raise
 
-    def _remember(self, visit: Row, work: Row, began_s: float) -> Answer:
+    async def _remember(self, source: Database | Session, visit: Row, work: Row, began_s: float) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
         found, junction = work.into(Visited), self._process.junction
         lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
@@ -144,6 +144,8 @@ class Visitor:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
             # Sorted, so that first attempts replace the retries of the same destination.
             junction.line_up(self._section.name, dict(sorted(due, reverse=True)))
+            if breakers := junction.breakers(self._section.name):
+                await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         return self._answer(found, began_s)
 
     def _answer(self, found: Visited, began_s: float) -> Answer:

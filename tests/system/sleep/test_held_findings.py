@@ -1,0 +1,60 @@
+"""Commands can tell that the jobs of a sleeping database wait for a destination that has failed in another one."""
+
+import json
+
+import pytest
+
+from tests.support.receiver import status
+from tests.system.sleep.sleepers import eventually
+
+
+@pytest.fixture
+async def held(site, several):
+    """Only `north` has met the Retry-After. `south` sleeps on a job, and `west` has none."""
+    await site.configure(several("north", "south", "west"), endpoints=None)
+    await site.start_asleep()
+    usual, site.receiver.answer = site.receiver.answer, status(503, Retry_After="3600")
+    await site.insert("north")
+    await site.wake("north")
+    await site.until("north", "SELECT EXISTS (SELECT FROM outbox.attempt)")
+    site.receiver.answer = usual
+    job = await site.insert("south")
+    for name in ("south", "west"):
+        await visit(site, name)
+    return job
+
+
+async def visit(site, name):
+    await site.asleep()
+    before = len(site.proxy.of(*site.dbnames(name)))
+    await site.wake(name)
+    await eventually(lambda: len(site.proxy.of(*site.dbnames(name))) > before, f"{name} is visited")
+    await site.asleep()
+
+
+async def printed(site, database, *command):
+    return (await site.installation.command(*command, "--database", database)).output
+
+
+async def findings(site, database):
+    return [
+        (each["code"], each["subject"])
+        for each in json.loads(await printed(site, database, "status", "--json"))["findings"]
+    ]
+
+
+async def test_a_sleeping_database_has_a_finding_for_as_long_as_its_job_is_held_back(site, held):
+    assert await findings(site, "south") == [("destination_failing", "shop")]
+
+    await site.command("south", "resume", "--now", "shop")
+    await site.wake("south")
+    await held.delivered()
+    await site.asleep()
+
+    assert await findings(site, "south") == []
+
+
+@pytest.mark.usefixtures("held")
+async def test_only_the_database_with_a_waiting_job_names_the_retry_after(site):
+    assert "Retry-After" in await printed(site, "south", "job", "show", "2")
+    assert "Retry-After" not in await printed(site, "west", "status")
