@@ -1,5 +1,6 @@
 """What must hold, computed from the receiver's record and from the table and its history."""
 
+import math
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, field
@@ -212,13 +213,16 @@ def _fates(
 
 
 def _repeats(id_: int, arrivals: list[Arrival], given_up: set[Row], verdict: Verdict) -> None:
-    if in_time := [a for a in arrivals if a.status == 204 and (id_, a.attempt) not in given_up]:
-        first_s = min(a.ended_s or 0.0 for a in in_time)
-        # A replay sends a job again, and says so.
-        again = sum(a.began_s > first_s and not a.redrive for a in arrivals)
-        verdict.duplicates += again
-        if again and verdict.repeatable is not None and id_ not in verdict.repeatable:
-            verdict.faults.append(f"job {id_} arrived again, and was in flight at no kill")
+    """Counts the accepted requests that another one followed. The retries of a repeat are no further duplicates."""
+    # A replay sends a job again, and says so.
+    again = sum(
+        first.status == 204 and (id_, first.attempt) not in given_up and not second.redrive
+        for first, second in pairwise(arrivals)
+        if second.began_s > (first.ended_s or math.inf)
+    )
+    verdict.duplicates += again
+    if again and verdict.repeatable is not None and id_ not in verdict.repeatable:
+        verdict.faults.append(f"job {id_} arrived again, and was in flight at no kill")
 
 
 def _same_bytes(jobs: dict[int, Row], arrivals: list[Arrival], verdict: Verdict) -> None:
