@@ -186,6 +186,9 @@ histories: $(READY) ## force COUNT=2000 interleavings, with the claim stopped in
 model: ## check the model of the lane protocol exhaustively with Spin (Debian: apt-get install spin gcc); QUICK=1
 	@sh tests/stress/spin/check.sh $(if $(QUICK),--quick)
 
+planted: $(READY) ## plant mistakes in a copy of the repository, and see that a check catches each; QUICK=1 ONLY=seal-changed
+	@$(BIN)/python -m tests.stress.planted $(if $(QUICK),--quick) $(ONLY)
+
 fuzz: $(READY) ## try CASES=6000 of hostile rows, configuration, responses, requests and arguments; SEED= JSON=1
 	@$(BIN)/python -m tests.stress.fuzz --cases $(CASES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 

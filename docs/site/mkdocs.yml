@@ -72,6 +72,7 @@ nav:
       - docs/reference/
   - Design:
       - ARCHITECTURE.md
+      - docs/design/evidence.md
       - docs/design/
   - Trust:
       - docs/stability.md

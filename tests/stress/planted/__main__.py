@@ -1,0 +1,91 @@
+"""`make planted`: plants each fault of faults.toml in a copy of the repository, and runs the check that must catch it.
+
+A fault is caught if its check fails and prints the entry's text. The exit code is 1 if one was not caught.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from relay.local.sandbox import Sandbox
+from tests.stress.planted.faults import Fault, faults
+
+ROOT = Path(__file__).parents[3]
+CAUGHT = "caught"
+LAST_LINES = 15
+
+
+def copy_repository(copy: Path) -> None:
+    """Copies the tracked files as they are now. The copy shares the environment, the cache and the commits."""
+    for name in _git(ROOT, "ls-files", "-z").split("\0"):
+        if name and os.path.lexists(ROOT / name):
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, copy / name, follow_symlinks=False)
+    (ROOT / ".cache").mkdir(exist_ok=True)
+    for shared in (".venv", ".cache"):
+        (copy / shared).symlink_to(ROOT / shared)
+    # The tests of upgrades take earlier releases from the history.
+    _git(copy, "init")
+    objects = ROOT / _git(ROOT, "rev-parse", "--git-path", "objects").strip()
+    (copy / ".git/objects/info/alternates").write_text(f"{objects}\n")
+
+
+def _git(folder: Path, *arguments: str) -> str:
+    return subprocess.run(["git", *arguments], cwd=folder, capture_output=True, text=True, check=True).stdout
+
+
+def run_check(fault: Fault) -> tuple[int, str]:
+    """Runs the check on a copy that has the fault. Returns its exit code and its output."""
+    with Sandbox() as sandbox:
+        copy, log = sandbox.path, sandbox.path / "check.log"
+        copy_repository(copy)
+        for each in fault.replace:
+            (copy / each.file).write_text(each.applied(copy))
+        # PYTHONPATH precedes the editable install. The tests give their replicas the `relay` that they have imported.
+        path = os.pathsep.join(str(copy / folder) for folder in ("", "producers/python", "receivers/python"))
+        check = sandbox.start([sys.executable, *fault.check], log=log, env={**os.environ, "PYTHONPATH": path})
+        code = check.wait()
+        sandbox.forget(check)
+        return code, log.read_text(errors="replace")
+
+
+def verdict(fault: Fault) -> str:
+    """Prints the last lines of the check. Returns CAUGHT, or why the fault was not."""
+    try:
+        code, output = run_check(fault)
+    except (FileNotFoundError, ValueError) as error:
+        return f"NOT PLANTED: {error}"
+    print(*output.splitlines()[-LAST_LINES:], sep="\n")
+    if code == 0:
+        return "NOT CAUGHT: the check passed"
+    if fault.prints not in output:
+        return f"NOT CAUGHT: the check failed without printing {fault.prints!r}"
+    return CAUGHT
+
+
+def main() -> int:
+    """Plants the chosen faults one after the other. Returns the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", metavar="NAME", help="only these faults")
+    parser.add_argument("--quick", action="store_true", help="without names: leave out the entries with `long`")
+    arguments = parser.parse_args()
+    known = {fault.name: fault for fault in faults()}
+    if unknown := [name for name in arguments.names if name not in known]:
+        parser.error(f"no fault is named {unknown[0]}; choose from: {' '.join(known)}")
+    results = []
+    for name in arguments.names or [name for name, fault in known.items() if not (arguments.quick and fault.long)]:
+        print(f"--- {name}: {known[name].mistake}", flush=True)
+        started_s = time.monotonic()
+        results.append((name, verdict(known[name]), time.monotonic() - started_s))
+        print()
+    for name, result, took_s in results:
+        print(f"{name:28} {took_s:5.0f} s  {result}")
+    return 0 if all(result == CAUGHT for _, result, _ in results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

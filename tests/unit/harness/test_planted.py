@@ -1,0 +1,48 @@
+"""The planted faults still fit the code, the tests and the page."""
+
+import re
+
+import pytest
+
+from tests.stress.planted import __main__ as runner
+from tests.stress.planted.faults import Fault, Replacement, faults
+from tests.support.git import git
+from tests.support.pages import ROOT, text
+
+each_fault = pytest.mark.parametrize("fault", faults(), ids=lambda fault: fault.name)
+
+
+@each_fault
+def test_each_old_text_occurs_exactly_once(fault: Fault) -> None:
+    assert fault.replace
+    for each in fault.replace:
+        assert each.applied(ROOT) != text(each.file)
+
+
+@each_fault
+def test_the_test_of_a_fault_exists(fault: Fault) -> None:
+    for file, _, name in (word.partition("::") for word in fault.check if word.startswith("tests/")):
+        assert f"def {name.partition('[')[0]}" in text(file)
+
+
+def test_the_page_names_each_fault_once() -> None:
+    named = re.findall(r"\*\*`([\w-]+)`\*\*", text("docs/design/evidence.md"))
+    assert sorted(named) == sorted(fault.name for fault in faults())
+    assert len(set(named)) == len(named)
+
+
+@pytest.mark.parametrize(
+    ("old", "program", "verdict"),
+    [
+        ("__version__ =", "import relay; raise SystemExit(relay.fault)", "caught"),
+        ("__version__ =", "import relay; print(relay.fault)", "NOT CAUGHT: the check passed"),
+        ("__version__ =", "import relay; relay.other", "NOT CAUGHT: the check failed without printing"),
+        ("no such text", "", "NOT PLANTED"),
+    ],
+    ids=["caught", "passed", "another failure", "outdated"],
+)
+def test_a_fault_is_caught_only_by_a_failure_with_its_text(old: str, program: str, verdict: str) -> None:
+    git(ROOT, "rev-parse", "HEAD")  # the runner needs a checkout
+    edit = Replacement("relay/__init__.py", old, "fault = __version__ = 'it is planted'; _ =")
+    assert runner.verdict(Fault("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(verdict)
+    assert "it is planted" not in text(edit.file)
