@@ -33,6 +33,8 @@ async def test_an_endpoint_keeps_its_url_its_headers_and_both_secrets(
 
     today = Installation(sandbox, tmp_path, new_database)
     await enable(today)
+    shown = await today.command("endpoint", "secret", first["endpoint"]["name"])
+    assert shown.output == rotated.output, shown.error
     await today.start()
     [arrival] = await receiver.wait_for(1)
     await today.close()
