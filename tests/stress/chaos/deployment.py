@@ -59,7 +59,7 @@ class Deployment(Fleet):
             "registry": {"generation": self.generation},
             "web": {"port": ports.web, "admin_token": {"env": "CHAOS_TOKEN"}},
         }
-        if it.wakes:
+        if it.wakes and (name != _OPERATOR or it.commands_wake):
             own["web"] |= {"wake_token": {"env": "WAKE_TOKEN"}, "wake_url": self._wake_url}
         if it.has("endpoints"):
             own["portal"] = {"port": ports.portal, "url": PORTAL_ORIGIN, "requests_per_minute": 100_000}

@@ -45,11 +45,15 @@ _SPARE_S = 2.0
 
 @dataclass(frozen=True)
 class Installation:
-    """`retry_base_s` is that of the destinations with an incident. The others retry within half a second."""
+    """`retry_base_s` is that of the destinations with an incident. The others retry within half a second.
+
+    `commands_wake` says whether the operators' file has `web.wake_url`.
+    """
 
     seed: int
     features: tuple[str, ...]
     incidents: tuple[str, ...]
+    commands_wake: bool
     max_in_flight: int
     connection_max_age_s: float
     retry_base_s: float
@@ -73,6 +77,7 @@ class Installation:
     def as_json(self) -> dict[str, object]:
         """Plain values, without the settings that have no effect."""
         unused = {
+            "commands_wake": self.wakes,
             "visit_s": self.sleeps,
             "sleep_after_s": self.has("sleep"),
             "max_awake": self.sleeps and self.has("databases"),
@@ -146,7 +151,8 @@ def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()
     if "until_idle" in features:
         sizes["visit_s"] = _SIZES["visit_s"][0]  # the time between two runs
     possible = (name for name, each in INCIDENTS.items() if each.fits(features))
-    return Installation(seed, tuple(features), tuple(name for name in possible if is_on(name, 0.6)), **sizes)
+    incidents = tuple(name for name in possible if is_on(name, 0.6))
+    return Installation(seed, tuple(features), incidents, is_on("commands_wake", 0.5), **sizes)
 
 
 def pairs_missing(installations: Iterable[Installation]) -> list[tuple[str, str]]:

@@ -15,19 +15,25 @@ _REPLAY = ("--since=1h", "--yes", "--rate=1000")
 
 
 class Operators:
-    """Each command is for one database, so that its exit code says what has become of that one."""
+    """Most commands are for one database, so that the exit code says what has become of that one."""
 
-    def __init__(self, fleet: Deployment, journal: Journal) -> None:
+    def __init__(self, fleet: Deployment, journal: Journal, *, commands_wake: bool) -> None:
         #: How many commands of each kind have reported success.
         self.done: dict[str, int] = {}
         self._fleet = fleet
         self._journal = journal
+        self._commands_wake = commands_wake
         self._unresumed: list[tuple[Member, str]] = []
 
-    async def command(self, member: Member | None, *arguments: str) -> bool:
-        """Runs a command for one database, or for all. Returns whether it has succeeded."""
+    async def command(self, member: Member | None, *arguments: str, wakes: bool = True) -> bool:
+        """Runs a command for one database, or for all. Returns whether it has succeeded.
+
+        If commands send no wake requests, the application does after one that `wakes`.
+        """
         database = [f"--database={member.name}"] if member and member.name else []
         code, _ = await self._fleet.command(*arguments, *database)
+        if member and wakes and not self._commands_wake:
+            member.wake()
         if code == 0:
             verb = arguments[1] if arguments[0] in {"job", "dead"} else arguments[0]
             self.done[verb] = self.done.get(verb, 0) + 1

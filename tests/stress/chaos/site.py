@@ -113,7 +113,7 @@ async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator
         for name in fleet.names:
             await fleet.start(name)
         stack.callback(asyncio.create_task(stalls.watch(fleet.pids, journal.stalls)).cancel)
-        operators = Operators(fleet, journal)
+        operators = Operators(fleet, journal, commands_wake=installation.commands_wake)
         yield Site(installation, servers, members, listing, receiver, balancer, fleet, operators, journal)
 
 

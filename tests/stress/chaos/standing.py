@@ -16,6 +16,8 @@ from tests.stress.chaos.site import RECONNECT_S, Site
 _LONGEST_S = 35.0
 # How long the run waits for what should long have happened.
 _PATIENCE_S = 60.0
+# If commands wake no database, the next wake request comes when a replica's row would no longer count as alive.
+_SLEPT_THROUGH_S = 16.0
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 
@@ -97,15 +99,29 @@ class Standing:
         while await self._has_running() and time.monotonic() < end_s:
             await asyncio.sleep(0.3)
         # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
-        for each in self._incidents:
-            if each.has_jobs and each.name != "unrouted":
-                await self._remedy(each, verdict)
-        await self._all_arrived()
+        await self._remedies([each for each in self._incidents if each.has_jobs and each.name != "unrouted"], verdict)
         await site.operators.replay(self._rng.choice(site.served()), STEADY)
         await self._all_arrived()
         if "unrouted" in self._excuses:
-            await self._remedy(INCIDENTS["unrouted"], verdict)
-            await self._all_arrived()
+            site.fleet.routed = True
+            site.fleet.reload()
+            # A replica learns of the new destination from its file.
+            await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=site.installation.reload_s)
+
+    async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
+        """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
+        site = self._site
+        for each in incidents:
+            await self._remedy(each, verdict)
+        if site.installation.wakes and not site.installation.commands_wake:
+            await asyncio.sleep(_SLEPT_THROUGH_S)
+            for member in site.served():
+                member.wake()
+        for each in incidents:
+            for excuse in self._excuses[each.name]:
+                excuse.ended_s = time.monotonic() + after_s
+                excuse.command = " && relay ".join(map(" ".join, each.remedy)).format(name=each.name)
+        await self._all_arrived()
 
     async def _all_arrived(self) -> None:
         await self._until(lambda: not self._journal.unmet(self._site.receiver.arrivals), _PATIENCE_S)
@@ -116,9 +132,6 @@ class Standing:
 
     async def _remedy(self, incident: Incident, verdict: Verdict) -> None:
         site = self._site
-        if incident.name == "unrouted":
-            site.fleet.routed = True
-            site.fleet.reload()
         for pause in self._journal.pauses:
             if pause.destination == incident.name:
                 pause.ended_s = min(pause.ended_s, time.monotonic())
@@ -128,13 +141,8 @@ class Standing:
             arguments = [word.format(name=incident.name) for word in words]
             # These two work on all databases at once.
             for member in [None] if words[0] in {"resume", "sync"} else affected:
-                if not await site.operators.command(member, *arguments):
+                if not await site.operators.command(member, *arguments, wakes=False):
                     verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
-        # A replica learns of the new destination from its file.
-        after_s = site.installation.reload_s if incident.name == "unrouted" else 0.0
-        for excuse in self._excuses[incident.name]:
-            excuse.ended_s = time.monotonic() + after_s
-            excuse.command = " && relay ".join(" ".join(words).format(name=incident.name) for words in incident.remedy)
 
     async def judge_all_clear(self, verdict: Verdict) -> None:
         """Once all is delivered, only dead letters and expired jobs may have a finding, and dead letters must."""
