@@ -28,9 +28,13 @@ plugins:
         docs/admin.md: docs/operate/dashboard.md
         docs/cli.md: docs/reference/cli.md
         docs/configuration.md: docs/reference/configuration.md
+        docs/deploy/aws.md: docs/deploy/clouds.md#aws
+        docs/deploy/azure.md: docs/deploy/clouds.md#azure
+        docs/deploy/google-cloud.md: docs/deploy/clouds.md#google-cloud
         docs/events.md: docs/operate/events.md
         docs/kubernetes.md: docs/deploy/kubernetes.md
         docs/metrics.md: docs/reference/metrics.md
+        docs/operate/databases.md: docs/deploy/several-databases.md
         docs/operations.md: docs/operate/alerts.md
         docs/producers/python.md: docs/produce/python.md
         docs/questions.md: docs/concepts.md

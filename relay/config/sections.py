@@ -55,7 +55,7 @@ class DatabaseSection(Section):
     """Password for `dsn` and `listen_dsn`, not encoded. A file is read again for each new connection, so a rotated
     password needs no restart."""
     identity: Provider | None = None
-    """Log in with tokens of this cloud's identity in place of `password` (docs/deploy/managed-postgresql.md). It serves
+    """Log in with tokens of this cloud's identity in place of `password` (docs/deploy/clouds.md). It serves
     each connection string that has no password of its own, and needs the extra of the same name."""
     aws_role_arn: (
         Annotated[str, matching(r"arn:[a-z-]+:iam::[0-9]{12}:role/[!-~]{1,576}", "the ARN of a role")] | None

@@ -93,9 +93,9 @@ def test_only_the_portal_has_the_portals_account():
     assert own == ["Deployment relay-portal"]
 
 
-@pytest.mark.parametrize(("page", "cloud"), [("aws", "aws"), ("google-cloud", "google"), ("azure", "azure")])
-def test_the_values_on_a_clouds_page_give_the_relay_that_identity(page, cloud, tmp_path):
-    rendered = Helm4().render(yaml.safe_load(snippet(f"docs/deploy/{page}.md", f"values {cloud}")))
+@pytest.mark.parametrize("cloud", ["aws", "google", "azure"])
+def test_the_values_on_a_clouds_page_give_the_relay_that_identity(cloud, tmp_path):
+    rendered = Helm4().render(yaml.safe_load(snippet("docs/deploy/clouds.md", f"values {cloud}")))
     for number, owner in enumerate(specs(rendered)):
         settings = settings_of(rendered, owner, tmp_path / str(number), {"relay-owner": "user=owner password=one"})
         assert settings.database.identity == cloud

@@ -15,8 +15,8 @@ from tests.support.pages import snippet, text
 
 PAGE = "docs/deploy/kubernetes.md"
 VALUES = "docs/deploy/chart-examples.md"
-CLOUDS = [f"docs/deploy/{name}.md" for name in ("aws", "google-cloud", "azure")]
-PAGES = (PAGE, VALUES, "docs/produce/portal.md", "docs/deploy/endpoint-proxy.md", *CLOUDS)
+CLOUDS = "docs/deploy/clouds.md"
+PAGES = (PAGE, VALUES, "docs/produce/portal.md", "docs/deploy/endpoint-proxy.md", CLOUDS)
 EXAMPLES = [(page, name) for page in PAGES for name in re.findall(r"<!-- test: (values \w+) -->", text(page))]
 
 

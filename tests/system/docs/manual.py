@@ -19,7 +19,7 @@ This page is generated from the parser by `make generate`.
 
 Results go to standard output, errors to standard error. `--json` prints one JSON object per line, with durations in
 seconds. Output is coloured only on a terminal, and only if `NO_COLOR` is not set.
-[Commands on several databases](../operate/databases.md) says which commands need `--database`.
+[Commands on several databases](../deploy/several-databases.md#commands) says which commands need `--database`.
 
 ## Exit codes
 
