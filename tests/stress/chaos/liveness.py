@@ -85,6 +85,8 @@ class Journal:
     pauses: list[Pause] = field(default_factory=list)
     #: When each revision of the steady destination's URL was written to the files.
     reloads: dict[int, float] = field(default_factory=dict)
+    #: The replica, the start and the end of each time in which its file was not valid.
+    refusals: list[tuple[str, float, float]] = field(default_factory=list)
     inspections: list[Inspection] = field(default_factory=list)
     #: The times in which the machine stood still, in their order.
     stalls: list[tuple[float, float]] = field(default_factory=list)
@@ -134,8 +136,8 @@ def judge_reloads(
     """Counts as late each request to a URL that was replaced in the file more than `bound_s` before."""
     for each in arrivals:
         if each.destination == STEADY and (written_s := journal.reloads.get(each.revision + 1)):
-            frozen = [Excuse(began_s, ended_s) for name, began_s, ended_s in freezes if name == each.replica]
-            if (old_s := journal.running_s(written_s, each.began_s, frozen)) > bound_s:
+            unable = [Excuse(*times) for name, *times in (*freezes, *journal.refusals) if name == each.replica]
+            if (old_s := journal.running_s(written_s, each.began_s, unable)) > bound_s:
                 verdict.late += 1
                 verdict.delays.append(f"{each.replica} used a URL {old_s:.1f} s after it was replaced in the file")
 

@@ -78,6 +78,7 @@ class Standing:
         if "misconfigured" in self._excuses:
             self._judge_refusal(verdict)
             site.fleet.write(refuser)
+            self._journal.refusals.append((refuser, began_s, time.monotonic() + site.installation.reload_s))
 
     async def _wait_and_inspect(self) -> None:
         seconds = min(_LONGEST_S, RECONNECT_S + max(each.canaries.bound_s for each in self._site.members))
