@@ -28,10 +28,11 @@ def test_the_runbook_begins_with_each_code_and_its_level():
 
 def test_each_alert_has_a_finding_or_a_reason():
     [group] = yaml.safe_load(text("charts/relay/rules/relay.yaml"))["groups"]
-    rows = {inline_code(alert)[0]: found for alert, found in table("docs/operate/alerts.md", "this alert")}
+    rows = {inline_code(alert)[0]: found for alert, *_, found in table("docs/operate/alerts.md", "alert")}
     assert sorted(rows) == sorted(rule["alert"] for rule in group["rules"])
     for alert, found in rows.items():
-        assert re.match(r"none, since \w+", found) or LEVELS.keys() >= set(inline_code(found)) != set(), alert
+        linked = set(re.findall(r"\[`(\w+)`\]\(runbook\.md#\1\)", found))
+        assert re.match(r"No finding, since \w+", found) or LEVELS.keys() >= linked != set(), alert
 
 
 def test_the_check_of_filters_knows_each_event():
