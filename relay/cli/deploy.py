@@ -76,10 +76,10 @@ async def _migrate(settings: Settings, *, roles: bool | None) -> None:
 async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreachable: bool, as_json: bool) -> int:
     """Register the configured destinations, so that new jobs are routed to them.
 
-    Run it at each deploy: replicas do not register their destinations. It changes nothing if the registry has a higher
-    registry.generation than this configuration, or if a destination has max_age_s, latest_only, a filter or requests
-    while a replica of a release without that setting runs. With the section endpoints, it also writes their catalogue
-    of topics.
+    Run it at each deploy: replicas do not register their destinations. It changes nothing if an earlier sync had a
+    higher registry.generation, the number of the rollout, or if a destination has max_age_s, latest_only, a filter or
+    requests while a replica of a release without that setting runs. With the section endpoints, it also writes their
+    catalogue of topics.
 
     \b
     Example: relay sync --retire old-search

@@ -73,7 +73,7 @@ async def ping(
 async def pause(
     context: click.Context, *, destination: str, why: str, for_s: float | None, dry_run: bool, by: str
 ) -> int:
-    """Stop every replica from sending to DESTINATION. Its jobs wait, and no attempt is charged.
+    """Stop every replica from sending to DESTINATION. Its jobs wait, and lose no attempts.
 
     This replaces the reason and the end of an earlier pause: without --for, the pause lasts until `relay resume`.
 

@@ -25,8 +25,8 @@ async def disarm_copy(
     """Empty the outbox in a copy of production, so that it cannot reach production's receivers.
 
     Deletes all jobs, all endpoints with their secrets, the portal's links and sessions, replays, backfills and the
-    registry. This cannot be undone. The audit log stays. Run it as the owner of the tables, before anything else uses
-    the copy, and then run `relay sync`.
+    registered destinations. This cannot be undone. The audit log stays. Run it as the owner of the tables, before
+    anything else uses the copy, and then run `relay sync`.
 
     DATABASE must be PostgreSQL's name of the database that the configuration or --database leads to. Exits with 5 and
     changes nothing if it is not, if replicas run on the database, or if others are connected to it.

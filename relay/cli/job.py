@@ -62,7 +62,7 @@ def _position(context: click.Context, parameter: click.Parameter, value: str | N
 @json_option
 @async_command
 async def show(context: click.Context, *, id_or_key: str, by_key: bool, content: bool, as_json: bool) -> None:
-    """Say why a job is not delivered, then show its row, its lane's holder and its failed attempts.
+    """Say why a job is not delivered, then show its row, its entity's first job and its failed attempts.
 
     An idempotency key can have several jobs, one for each destination. Finished jobs are found by key only among the
     newest 100,000 jobs.
@@ -159,7 +159,7 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
     """Make jobs due now that wait for a retry, for example after their receiver was repaired.
 
     Each keeps its place in its entity's order, its key and the attempts that it has used. `relay resume --now` ends the
-    wait of an open circuit breaker. A failing endpoint gets its next probe at once, also if the selected jobs are due
+    wait of an open circuit breaker. A failing endpoint is tried again at once, also if the selected jobs are due
     and wait only for that. For dead letters, see `relay dead redrive`.
 
     \b

@@ -69,7 +69,7 @@ def _facts(shown: JobDetails) -> list[tuple[str, object]]:
         ("topic", job.topic),
         ("entity", job.entity_key),
         ("request", request and request_line(request)),
-        ("lane held by", held_by),
+        ("first in line", held_by),
         ("idempotency key", job.idempotency_key),
         ("attempts", job.attempts),
         ("claims", job.claims if job.claims != job.attempts else None),

@@ -46,7 +46,7 @@ def status_text(status: Status) -> str:
             *table([("DISCARDED IN THE LAST HOUR", *map(str.upper, DISCARD_REASONS)), *map(_discards, ruled)]),
         ]
     if status.lanes:
-        titles = ("LONGEST-WAITING LANES", "HOLDER", "WHY", "BEHIND", "AGE")
+        titles = ("LONGEST-WAITING ENTITIES", "WAITS FOR", "WHY", "BEHIND", "AGE")
         lines += ["", *table([titles, *(_lane_row(each, status.cap) for each in status.lanes)])]
     lines += findings_lines(status.findings) or ([""] if status.lanes else [])
     return "\n".join([*lines, _sleep_line(status.asleep) if status.asleep else _replicas_line(status)])

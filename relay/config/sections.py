@@ -208,10 +208,11 @@ class RetentionSection(Section):
 
 
 class RegistrySection(Section):
-    """What `relay sync` writes to the database."""
+    """The registry is the table of destinations and their topics, which `relay sync` writes to the database."""
 
     generation: Annotated[int, Field(ge=0, le=2**63 - 1), Number] = 0
-    """Number of the rollout. Increase it each time: a lower generation never overwrites a higher one."""
+    """Number of the rollout. Increase it each time: `relay sync` with a lower number changes nothing, so an old
+    deployment cannot undo a newer one."""
 
 
 _UrlPath = Annotated[

@@ -235,7 +235,7 @@ INSTRUMENTS = (
         name="relay.lanes.healed",
         unit="{lane}",
         labels=_DATABASE,
-        meaning="Stranded lanes that were repaired; each one is a bug.",
+        meaning="Entities that stood still for no reason, and were repaired; each one is a bug.",
         of_outbox=lambda s: [((), s.lanes_healed())],
     ),
     Instrument(
@@ -386,9 +386,9 @@ INSTRUMENTS = (
     _sampled("relay.backlog.scheduled", "{job}", _DESTINATION, "Jobs that wait for their run_at."),
     _sampled("relay.backlog.blocked", "{job}", _DESTINATION, "Jobs that wait for an earlier job of their entity."),
     _sampled("relay.dead.letters", "{job}", _DESTINATION, "Dead letters."),
-    _sampled("relay.lanes.blocked", "{lane}", _REASON, "Blocked lanes with waiting jobs, by reason."),
-    _sampled("relay.lanes.waiting", "{job}", _REASON, "Jobs that wait in blocked lanes, by reason."),
-    _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks a lane, by reason."),
+    _sampled("relay.lanes.blocked", "{lane}", _REASON, "Blocked entities with waiting jobs, by reason."),
+    _sampled("relay.lanes.waiting", "{job}", _REASON, "Waiting jobs of blocked entities, by reason."),
+    _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks its entity, by reason."),
     _sampled("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
     _sampled(
         "relay.destination.failing", "", _DESTINATION, "1 while jobs wait, and its last attempts have all failed."

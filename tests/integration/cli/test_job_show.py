@@ -30,8 +30,8 @@ async def test_the_reason_is_followed_by_the_row_and_its_attempts(
     why, _, *facts = shown.out.splitlines()
     assert why.startswith(f"job {job} for billing: waits behind job {head} of the same entity, which failed 3 of 12")
     assert why.endswith(": 503 Service Unavailable")
-    assert {line.split()[0]: line.split()[1] for line in facts if line}["lane"] == "held"
-    assert f"  lane held by     job {head}, pending" in facts
+    assert {line.split()[0]: line.split()[1] for line in facts if line}["first"] == "in"
+    assert f"  first in line    job {head}, pending" in facts
     assert "  idempotency key  event-7" in facts
 
     [*_, attempt, now, _, _, answer] = (await relay("job", "show", str(head))).out.splitlines()

@@ -180,7 +180,7 @@ async def test_waiting_lanes_are_shown_oldest_first(relay: Relay, insert: Insert
     ]  # fmt: skip
     assert lanes[-1]["age_s"] == 0
     text = (await relay("status")).out
-    assert "LONGEST-WAITING LANES" in text
+    assert "LONGEST-WAITING ENTITIES" in text
     assert words(text.splitlines(), "billing dead")[3:5] == ["dead", "2"]
 
 
