@@ -248,7 +248,7 @@ class WebSection(Section):
     """Token with which an application wakes a sleeping database by `POST /wake`. It opens nothing else."""
     wake_url: Annotated[str, AfterValidator(replicas_url)] | None = None
     """Address that leads to `port` of the running replicas, such as `http://relay:8080`. Commands, `relay portal` and a
-    stopping replica send wake requests there, with `wake_token` (docs/produce/waking.md)."""
+    stopping replica send wake requests there, with `wake_token` (docs/deploy/sleeping-databases.md)."""
     admin_path: _UrlPath = "/admin"
     """Path of the dashboard as browsers see it behind a reverse proxy, such as `/relay/admin`. Links, redirects and the
     cookie use it. Requests are accepted below this path and below `/admin`, so the proxy may pass on either."""

@@ -67,7 +67,7 @@ def _sleep(settings: Settings) -> Iterator[Verdict]:
         sentence = (
             "database.sleep_after_s is set without web.wake_url, so the jobs of a stopping replica, of a command and "
             f"of `relay portal` wait for the next visit, up to {duration(settings.database.visit_s)}: set it to the "
-            "address of the replicas (docs/produce/waking.md)"
+            "address of the replicas (docs/deploy/sleeping-databases.md)"
         )
         yield Verdict("sleep", "warning", sentence)
 
