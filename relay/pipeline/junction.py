@@ -111,8 +111,8 @@ class Junction:
         for name, each in self._backlogs.items():
             flow = each.queue.flow_of(database, now_s)
             if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
-                # The probe is for another database, so the breaker is as good as open for this one.
-                found[name] = ("open" if state == "half_open" else state, flow.wait_s(now_s))
+                # The probe is for another database, and this one may sleep through its failure.
+                found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
         return found
 
     def expects_call(self) -> bool:

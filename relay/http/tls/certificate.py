@@ -2,7 +2,7 @@
 
 import datetime as dt
 
-_VERSION, _UTC_TIME = 0xA0, 0x17
+_VERSION, _UTC_TIME, _INDEFINITE = 0xA0, 0x17, 0x80
 
 
 def expiry_epoch_s(der: bytes) -> float:
@@ -24,7 +24,7 @@ def _elements(data: bytes) -> list[tuple[int, bytes]]:
         if length & 0x80:
             start += length & 0x7F
             length = int.from_bytes(data[2:start])
-        if not 0 < length <= len(data) - start:
+        if data[1] == _INDEFINITE or length > len(data) - start:
             raise ValueError("not DER")
         found.append((tag, data[start : start + length]))
         data = data[start + length :]

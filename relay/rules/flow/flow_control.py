@@ -144,6 +144,11 @@ class FlowControl:
         """Seconds until the states open and held end; 0 in the other states."""
         return 0.0 if self._closed else max(0.0, self._until_s - now_s)
 
+    @property
+    def has_opened(self) -> bool:
+        """Whether failures have opened the breaker since the window was last full. A Retry-After does not count."""
+        return self._open_s > 0
+
     def is_first_wait(self, now_s: float) -> bool:
         """Whether the state is open, for the shortest time."""
         return self.state(now_s) == "open" and self._open_s <= FIRST_OPEN_S

@@ -67,6 +67,8 @@ class Visitor:
         #: The database's latest sample.
         self.gauges: Sequence[Gauge] = ()
         self._known: _Known | None = None
+        # The destinations whose breakers were written together with the last question.
+        self._recorded: set[str] = set()
         settings = process.settings
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
         has_list = settings.databases.is_present and has_dashboard
@@ -97,9 +99,9 @@ class Visitor:
     async def _ask(self, session: Session) -> Answer:
         began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
         if known is None or began_s >= known.until_s:
-            [[visit], [work]] = await session.transact(("visit", parameters), ("visit_work", parameters))
+            visit, work = await self._ask_whole(session, parameters)
         else:
-            [[visit]] = await session.transact(("visit", parameters))
+            [[visit]], self._recorded = await session.transact(("visit", parameters)), set()
             if visit.calm == known.calm:
                 return self._answer(known.found, began_s)
             [[work]] = await session.transact(("visit_work", parameters))
@@ -112,8 +114,17 @@ class Visitor:
         if not self._section.sleeps:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
-        [[visit], [work]] = await database.transact(("visit", parameters), ("visit_work", parameters))
+        visit, work = await self._ask_whole(database, parameters)
         return await self._remember(database, visit, work, began_s)
+
+    async def _ask_whole(self, source: Database | Session, parameters: Parameters) -> tuple[Row, Row]:
+        """visit.sql removes the recorded breakers, so those that still hold are written in the same transaction."""
+        statements = [("visit", parameters), ("visit_work", parameters)]
+        if breakers := self._process.junction.breakers(self._section.name):
+            statements.append(("visit_breakers", {"breakers": as_jsonb(breakers)}))
+        [visit], [work], *_ = await source.transact(*statements)
+        self._recorded = set(breakers)
+        return visit, work
 
     async def _compare(self) -> None:
         section = self._section
@@ -144,7 +155,7 @@ class Visitor:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
             # Sorted, so that first attempts replace the retries of the same destination.
             junction.line_up(self._section.name, dict(sorted(due, reverse=True)))
-            if breakers := junction.breakers(self._section.name):
+            if (breakers := junction.breakers(self._section.name)).keys() != self._recorded:
                 await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         return self._answer(found, began_s)
 

@@ -19,8 +19,6 @@ INSERT INTO outbox.job (topic, entity_key, idempotency_key, tenant, payload)
 VALUES (%s, %s, %s, %s, %s::json)
 RETURNING id
 """
-# The longest wait of a circuit breaker, which another database's failures can open (docs/design/databases.md).
-_PROBE_S = 75.0
 # A quiet database has jobs only for these incidents, which must not keep it awake.
 _HOLD_BACK = ("down", "held")
 
@@ -55,8 +53,7 @@ class Canaries(Producer):
         self.committed += 1
         self.on_commit()
         for name, id_ in jobs.items():
-            bound_s = self.bound_s + (_PROBE_S if name == "partial" else 0.0)
-            self._journal.expected.append(Expected(self._database, name, id_, time.monotonic(), bound_s))
+            self._journal.expected.append(Expected(self._database, name, id_, time.monotonic(), self.bound_s))
         until_s = time.monotonic() + self._rng.uniform(*self._pause_s)
         while not self.stopping and time.monotonic() < until_s:
             await asyncio.sleep(0.1)

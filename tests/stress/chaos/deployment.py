@@ -68,7 +68,7 @@ class Deployment(Fleet):
 
     def reload(self) -> None:
         """Writes the files of all replicas, and that of the commands."""
-        for name in (*self.names, _OPERATOR):
+        for name in self.ports:
             self.write(name)
 
     async def start(self, name: str) -> None:

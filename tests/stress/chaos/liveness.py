@@ -16,9 +16,10 @@ from tests.stress.chaos.receiver import Arrival
 
 # One or two jobs that fail after deliveries are "a retry" for a minute, and no finding (docs/operate/status.md).
 _A_RETRY_S, _SEVERAL = 60.0, 3
-# These explain the wait of any job in their database, and these that of any job of their destination.
-_OF_ALL = ("database_unavailable", "no_replica", "replica_failing", "tables_unusable")
+# These explain the wait of a job that no incident concerns.
 _OF_ANY = ("jobs_overdue", "destination_failing", "jobs_failing", "endpoints_overdue", "endpoints_failing")
+# The longest wait of a circuit breaker, which another database's failures can open (docs/design/databases.md).
+_PROBE_S = 75.0
 
 
 class Expected(NamedTuple):
@@ -118,9 +119,9 @@ def judge(journal: Journal, arrivals: Sequence[Arrival], ended_s: float, verdict
         verdict.ineffective += 1
         verdict.faults.append(f"{_job(each)} never arrived{_after(each, journal)}")
     for inspection in journal.inspections:
-        _truth(
-            inspection, [each for each in journal.expected if arrived_s(each) > inspection.ended_s], journal, verdict
-        )
+        waiting = [each for each in journal.expected if arrived_s(each) > inspection.ended_s]
+        tried = {(each.database, each.destination) for each in arrivals if each.status != 204}
+        _truth(inspection, waiting, tried, journal, verdict)
     for sentence in _of_pauses(journal, arrivals):
         verdict.ineffective += 1
         verdict.faults.append(sentence)
@@ -156,37 +157,46 @@ def _arrival_times(arrivals: Sequence[Arrival]) -> Callable[[Expected], float]:
 
 def _progress(each: Expected, until_s: float, journal: Journal, verdict: Verdict) -> None:
     waited_s = journal.running_s(each.since_s, until_s, (e for e in journal.excuses if e.concerns(each)))
+    bound_s = each.bound_s + (_PROBE_S if each.destination == "partial" else 0.0)
     verdict.awaited += 1
-    verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / each.bound_s))
-    if waited_s > each.bound_s:
+    verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / bound_s))
+    if waited_s > bound_s:
         verdict.late += 1
         after = _after(each, journal)
-        verdict.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {each.bound_s:.1f} s")
+        verdict.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {bound_s:.1f} s")
 
 
-def _truth(inspection: Inspection, waiting: Sequence[Expected], journal: Journal, verdict: Verdict) -> None:
+def _truth(
+    inspection: Inspection,
+    waiting: Sequence[Expected],
+    tried: set[tuple[str, str]],
+    journal: Journal,
+    verdict: Verdict,
+) -> None:
+    """`tried` has each database and destination at which an attempt has failed."""
     at_s = inspection.began_s
     overdue: dict[tuple[str, str], list[tuple[Expected, float]]] = defaultdict(list)
     for each in waiting:
         excuses = [excuse for excuse in journal.excuses if excuse.concerns(each) and not excuse.incident]
-        if (waited_s := journal.running_s(each.since_s, at_s, excuses)) > each.bound_s:
+        waited_s = journal.running_s(each.since_s, at_s, excuses)
+        if waited_s > each.bound_s and all(excuse.ended_s < at_s for excuse in excuses):
             overdue[each.database, each.destination].append((each, waited_s))
     for (database, destination), jobs in overdue.items():
         first, waited_s = jobs[0]
         standing = [e for e in journal.excuses if e.incident and e.concerns(first) and e.began_s < at_s < e.ended_s]
         codes = [code for each in standing for code in INCIDENTS[each.incident].codes] or _OF_ANY
-        if "jobs_failing" in codes and len(jobs) < _SEVERAL and waited_s < _A_RETRY_S:
-            continue
-        if (found := inspection.findings.get(database)) is None:
-            continue  # it has left the list
-        subjects = {destination, "routing", "endpoints"}
-        if any(code in _OF_ALL or (code in codes and subject in subjects) for code, subject in found):
+        found = inspection.findings.get(database, set())
+        if any(code in codes and subject in {destination, database, "routing", "endpoints"} for code, subject in found):
             verdict.explained += len(jobs)
-            continue
-        verdict.unexplained += len(jobs)
-        sentence = f"{_job(first)} and {len(jobs) - 1} more had waited {waited_s:.1f} s, with only the findings"
-        # Without an incident they are merely late, which a slow machine can cause.
-        (verdict.faults if standing else verdict.delays).append(f"{sentence} {sorted(found)}")
+        elif (database, destination) not in tried or "jobs_failing" not in codes or not _is_a_retry(jobs):
+            verdict.unexplained += len(jobs)
+            sentence = f"{_job(first)} and {len(jobs) - 1} more had waited {waited_s:.1f} s, with only the findings"
+            # Without an incident they are merely late, which a slow machine can cause.
+            (verdict.faults if standing else verdict.delays).append(f"{sentence} {sorted(found)}")
+
+
+def _is_a_retry(jobs: Sequence[tuple[Expected, float]]) -> bool:
+    return len(jobs) < _SEVERAL and all(waited_s < _A_RETRY_S for _, waited_s in jobs)
 
 
 def _of_pauses(journal: Journal, arrivals: Sequence[Arrival]) -> Iterator[str]:

@@ -1,8 +1,11 @@
-"""What operators do with the command line. Whatever a command reports as done is entered in the journal."""
+"""What operators do with the command line. The journal gets what their commands promise, where a run can tell it."""
 
+import contextlib
 import json
 import math
 import time
+
+import psycopg
 
 from tests.stress.chaos.databases import Member
 from tests.stress.chaos.deployment import Deployment
@@ -43,8 +46,10 @@ class Operators:
         """Pauses a destination."""
         self._unresumed.append((member, destination))
         if await self.command(member, "pause", destination):
-            [[last_job]] = await member.rows(_LAST_JOB)
-            self._journal.pauses.append(Pause(member.name, destination, last_job or 0))
+            # The server may have crashed since.
+            with contextlib.suppress(psycopg.OperationalError):
+                [[last_job]] = await member.rows(_LAST_JOB)
+                self._journal.pauses.append(Pause(member.name, destination, last_job or 0))
 
     async def resume(self, member: Member, destination: str) -> bool:
         """Resumes a destination."""
@@ -89,9 +94,9 @@ class Operators:
         self.done["reload"] = self._fleet.revision
 
     async def inspect(self) -> Inspection:
-        """Runs `relay status`. If it fails for a single database, its error counts as the finding."""
+        """Runs `relay status`."""
         began_s = time.monotonic()
         _, said = await self._fleet.command("status", "--json")
         lines = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
         found = {each.get("database") or "": {(f["code"], f["subject"]) for f in each["findings"]} for each in lines}
-        return Inspection(began_s, time.monotonic(), found or {"": {("database_unavailable", said)}})
+        return Inspection(began_s, time.monotonic(), found)

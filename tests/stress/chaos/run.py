@@ -11,9 +11,10 @@ from psycopg import AsyncConnection
 from tests.stress.chaos import captures, database_oracle, liveness, oracle, tenant_oracle
 from tests.stress.chaos.database_faults import FaultsOfSeveral
 from tests.stress.chaos.databases import Member
-from tests.stress.chaos.deployment import Runs
+from tests.stress.chaos.deployment import ADMIN_TOKEN, Runs
 from tests.stress.chaos.drain import drained
 from tests.stress.chaos.faults import Faults
+from tests.stress.chaos.fleet import SECRET
 from tests.stress.chaos.site import Site
 from tests.stress.chaos.standing import Standing
 from tests.stress.chaos.visitor import Visitor
@@ -22,6 +23,7 @@ from tests.stress.chaos.visitor import Visitor
 _TELLING_S = 60
 _START_S = 180
 _BUGS = ("lane_healed", "loop_crashed", "attempt_crashed", "page_crashed")
+_NEVER_LOGGED = {"a traceback": "Traceback (most", "a secret": SECRET.removeprefix("whsec_"), "a token": ADMIN_TOKEN}
 
 
 async def run(site: Site, seconds: float) -> oracle.Verdict:
@@ -47,7 +49,8 @@ async def run(site: Site, seconds: float) -> oracle.Verdict:
     await asyncio.gather(*(_drain(each, site, verdict, redrives=redrives) for each in site.served()))
     await standing.judge_all_clear(verdict)
     if not isinstance(fleet, Runs):
-        verdict.faults += [f"{name} ended by itself" for name in faults.ended]
+        ended = [*faults.ended, *(name for name in fleet.names if not fleet.alive(name))]
+        verdict.faults += [f"{name} ended by itself" for name in ended]
     elif not await fleet.ends_idle():
         verdict.faults.append("no run has ended by itself, although nothing was left to send")
     # A replica may write an event at any time, which would arrive while the oracle reads.
@@ -114,6 +117,9 @@ async def _judge(site: Site, pages: list[database_oracle.Page], verdict: oracle.
     verdict.stalled_s = round(sum(until_s - since_s for since_s, until_s in journal.stalls))
     verdict.healed = fleet.events("lane_healed")
     verdict.faults += [*verdict.untested(it.features), *(site.listing.overdue if site.listing else ())]
+    verdict.faults += [f"a log has {what}" for what, text in _NEVER_LOGGED.items() if fleet.logged(text)]
+    if not (verdict.explained or verdict.unexplained):
+        print("no job has waited beyond its bound, so the run has asked for no finding about one")
     verdict.faults += [f"the replicas logged {bug} {fleet.events(bug)} times" for bug in _BUGS if fleet.events(bug)]
 
 

@@ -40,13 +40,17 @@ class Standing:
     async def _break(self, incident: Incident, in_s: float) -> None:
         site, name = self._site, incident.name
         await asyncio.sleep(0.0 if name == "unrouted" else in_s)
+        if name == "paused":
+            members = [each for each in site.members[:3] if not each.left]
+            for each in members:
+                self._excuse(name, Excuse(time.monotonic(), database=each.name, destination=name))
+            await asyncio.gather(*(site.operators.pause(each, name) for each in members))
+            return
         # The first database never leaves the list.
         database = site.members[0].name if incident.one_database else None
         self._excuse(name, Excuse(time.monotonic(), database=database, destination=name))
         if incident.answer is not None:
             site.receiver.broken[name] = (incident, database)
-        elif name == "paused":
-            await asyncio.gather(*(site.operators.pause(each, name) for each in site.members[:3] if not each.left))
 
     def _excuse(self, incident: str, excuse: Excuse) -> None:
         excuse.incident = incident
@@ -154,6 +158,8 @@ class Standing:
             for member in site.served():
                 dead = {("dead_letters", name) for (name,) in await member.rows(_DEAD) if not name.startswith("ep.")}
                 found = findings.get(member.name, {("database_unavailable", "")}) - {("jobs_expired", "rules")}
+                # The last attempt at a destination may have been that of a dead letter.
+                found -= {("destination_failing", name) for _, name in dead}
                 wrong |= {(member.name, *each): each in found for each in found ^ dead}
             if not wrong or self._journal.running_s(began_s, time.monotonic()) > site.members[0].canaries.bound_s:
                 break

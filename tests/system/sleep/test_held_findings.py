@@ -55,6 +55,13 @@ async def test_a_sleeping_database_has_a_finding_for_as_long_as_its_job_is_held_
 
 
 @pytest.mark.usefixtures("held")
+async def test_a_resume_ends_the_finding_before_a_replica_has_read_it(site):
+    await site.command("south", "resume", "--now", "shop")
+
+    assert await findings(site, "south") == []
+
+
+@pytest.mark.usefixtures("held")
 async def test_only_the_database_with_a_waiting_job_names_the_retry_after(site):
     assert "Retry-After" in await printed(site, "south", "job", "show", "2")
     assert "Retry-After" not in await printed(site, "west", "status")

@@ -87,19 +87,22 @@ def test_a_replaced_url_is_used_only_until_a_replica_can_have_reloaded(at_s, fre
     assert verdict.late == late
 
 
-def inspected(findings, *, jobs=3, at_s=30):
+def inspected(findings, *, jobs=3, at_s=30, tried=True):
     """The verdict on jobs that wait for a receiver that is down, and arrive after its repair."""
     waiting = [Expected("north", "down", id_, 0.0, BOUND_S) for id_ in range(jobs)]
     incident = Excuse(0, 100, destination="down", incident="down")
-    journal = Journal(waiting, [incident], inspections=[Inspection(at_s, at_s + 1, {"north": findings})])
-    return verdict_on(journal, *(arrival(each, 101) for each in waiting))
+    by_database = {} if findings is None else {"north": findings}
+    journal = Journal(waiting, [incident], inspections=[Inspection(at_s, at_s + 1, by_database)])
+    failures = [arrival(waiting[0], 1, status=503)] if tried else []
+    return verdict_on(journal, *failures, *(arrival(each, 101) for each in waiting))
 
 
 @pytest.mark.parametrize(
     ("findings", "unexplained"),
     [
         ({("destination_failing", "down")}, 0),
-        ({("database_unavailable", "north")}, 0),
+        ({("no_replica", "replicas")}, 3),
+        (None, 3),
         (set(), 3),
         ({("destination_failing", "another")}, 3),
         ({("destination_paused", "down")}, 3),
@@ -117,3 +120,7 @@ def test_a_job_beyond_its_bound_needs_a_finding_about_its_cause(findings, unexpl
 @pytest.mark.parametrize(("jobs", "at_s", "unexplained"), [(3, 9, 0), (2, 59, 0), (2, 61, 2)])
 def test_a_short_wait_and_a_few_retries_need_no_finding(jobs, at_s, unexplained):
     assert inspected(set(), jobs=jobs, at_s=at_s).unexplained == unexplained
+
+
+def test_a_job_that_was_never_tried_is_no_retry():
+    assert inspected(set(), jobs=1, tried=False).unexplained == 1

@@ -5,6 +5,9 @@ import ssl
 
 import pytest
 import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from relay.http.tls.certificate import expiry_epoch_s
 
@@ -26,3 +29,11 @@ def test_a_certificate_that_is_cut_short_is_refused() -> None:
     for length in range(len(whole)):
         with pytest.raises(ValueError, match=r"not DER|not enough values"):
             expiry_epoch_s(whole[:length])
+
+
+def test_the_expiry_is_read_of_a_certificate_without_a_subject() -> None:
+    key, expires = ed25519.Ed25519PrivateKey.generate(), dt.datetime(2040, 1, 1, tzinfo=dt.UTC)
+    issuer = x509.Name.from_rfc4514_string("CN=authority")
+    builder = x509.CertificateBuilder(issuer, x509.Name([]), key.public_key(), 1).not_valid_after(expires)
+    certificate = builder.not_valid_before(expires.replace(year=2020)).sign(key, None)
+    assert expiry_epoch_s(certificate.public_bytes(Encoding.DER)) == expires.timestamp()

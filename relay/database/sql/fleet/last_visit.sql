@@ -1,10 +1,14 @@
 -- The last visit of a replica, unless the visits have stopped: one may fail, and the next may be 30 s late.
--- last_beats.sql has the same limit. visit_breakers.sql writes `breakers`.
+-- last_beats.sql has the same limit.
+--
+-- `breakers` are those of visit_breakers.sql, unless an operator has ended the wait since.
 --
 -- locks   none.
--- index   visit_pkey: at most one row.
+-- index   visit_pkey: at most one row; destination_pkey.
 SELECT v.seen_at, greatest(0, extract(epoch FROM now() - v.seen_at))::float8 AS seen_age_s, v.seen_by, v.version,
        v.every_s, v.destinations, v.endpoints, extract(epoch FROM now())::float8 AS now_epoch_s,
-       coalesce(v.findings #> '{(breakers),destinations}', '{}') AS breakers
+       (SELECT coalesce(jsonb_object_agg(b.key, b.value), '{}')
+          FROM jsonb_each(v.findings #> '{(breakers),destinations}') b
+         WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = b.key AND d.resumed_at > v.seen_at)) AS breakers
   FROM outbox.visit v
  WHERE extract(epoch FROM now() - v.seen_at) < 2 * v.every_s + 30
