@@ -35,8 +35,8 @@ class Loop:
         self.name = name
         #: When a step last succeeded, on the monotonic clock.
         self.succeeded_s = -math.inf
-        #: Why the last step could not use the database, and the database's message; None if it could.
-        self.fault: tuple[Fault, str] | None = None
+        #: Why the loop cannot use the database; None after a success. A lock or a bug does not change it.
+        self.fault: Fault | None = None
         #: Since when all steps have failed, for whatever reason, and the last message; None after a success.
         self.failure: tuple[float, str] | None = None
         self._step = step
@@ -108,7 +108,7 @@ class Loop:
         except Exception as error:  # noqa: BLE001 - a bug in one loop must not end the replica
             return self._failed(error)
         if self.fault is not None:
-            event(logging.INFO, "database_back", loop=self.name, after=self.fault[0])
+            event(logging.INFO, "database_back", loop=self.name, after=self.fault)
             self.fault = None
         self.succeeded_s, self.failure = time.monotonic(), None
         return pause_s
@@ -126,18 +126,18 @@ class Loop:
             shortages.report(lack)
             return _SHORTAGE_PAUSE_S
         if isinstance(error, LOGIN_REFUSED):
-            if self._is_new("login_refused", why):
+            if self._is_new("login_refused"):
                 advice = "correct this database's password or dsn, or database.identity; a file is read again each time"
                 event(logging.ERROR, "login_refused", loop=self.name, why=why, advice=advice)
         elif isinstance(error, UNAVAILABLE):
-            if self._is_new("database_away", why):
+            if self._is_new("database_away"):
                 event(logging.WARNING, "database_away", loop=self.name, why=why)
         elif isinstance(error, SCHEMA_MISSING):
-            if self._is_new("schema_missing", why):
+            if self._is_new("schema_missing"):
                 advice = "run `relay check --schema`, then `relay migrate`"
                 event(logging.ERROR, "schema_missing", loop=self.name, why=why, advice=advice)
         elif isinstance(error, PRIVILEGE_MISSING):
-            if self._is_new("privilege_missing", why):
+            if self._is_new("privilege_missing"):
                 event(logging.ERROR, "privilege_missing", loop=self.name, why=why, advice=grant_advice(error))
         else:
             return self._crashed(error, logs=differs)
@@ -148,10 +148,9 @@ class Loop:
             event(logging.ERROR, "loop_crashed", loop=self.name, fault=error)
         return _BUG_PAUSE_S
 
-    def _is_new(self, fault: Fault, why: str) -> bool:
+    def _is_new(self, fault: Fault) -> bool:
         """Records a fault, and returns whether it is new since the last step. Only a new fault is logged."""
-        is_new = self.fault is None or self.fault[0] != fault
-        self.fault = fault, why
+        is_new, self.fault = self.fault != fault, fault
         if is_new:
             self._pause_s = 0.0
         return is_new

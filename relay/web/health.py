@@ -101,7 +101,7 @@ class Health:
         found += [
             f"{sentence} (reported by {', '.join(names)})"
             for fault, sentence in _FAULTS.items()
-            if (names := [each.name for each in loops if each.fault is not None and each.fault[0] == fault])
+            if (names := [each.name for each in loops if each.fault == fault])
         ]
         found += [
             f"loop {each.name} has made no progress for {each.behind_s:.0f} s"

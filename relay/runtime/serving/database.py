@@ -96,7 +96,7 @@ class ServedDatabase:
             return "leaving"
         if outbox is None:
             return machine.refusal or ("asleep" if self._visitor.seen_s > -math.inf else "connecting")
-        faults = {each.fault[0] for each in outbox.loops if each.fault is not None}
+        faults = {each.fault for each in outbox.loops if each.fault is not None}
         schema = outbox.maintenance.sampler.schema
         if faults & {"database_away", "login_refused"}:
             return "unreachable"
