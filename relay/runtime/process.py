@@ -22,7 +22,6 @@ from relay.runtime.failure_log import FailureLog
 from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
-from relay.telemetry.tally import Tally
 
 # PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
 _NAME_BYTES = 50
@@ -55,14 +54,12 @@ class Process:
         self.directory = Directory(lambda: self.settings)
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
-        #: The names of the destinations that are skipped, because their configuration is invalid.
-        self.skipped: frozenset[str] = settings.destination_names() - self.destinations.keys()
         #: What is wrong with this replica itself. It tells each database.
         self.findings = OwnFindings()
         self.failure_log = FailureLog()
         self.senders = senders
-        #: With several databases, each has a tally of its own, and this one counts only lost events.
-        self.tally = Tally(self.destinations)
+        #: How many events about the relay could not be written, in all databases together.
+        self.events_lost = 0
         self.traces = otlp.traces(self.locked_by, continued=settings.tracing.attempts == "child")
         #: The section `endpoints` with its keys; None if it is absent.
         self.endpoint_policy = settings.resolved_endpoints()
@@ -86,11 +83,16 @@ class Process:
         size = self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
         return Budgets(SharedSlots(rule), PayloadBudget(size))
 
+    @property
+    def skipped(self) -> frozenset[str]:
+        """The names of the destinations that are skipped, because their configuration is invalid."""
+        return self.settings.destination_names() - self.destinations.keys()
+
     def retention(self) -> RetentionSection:
         """The section `retention`, as of the last reload."""
         return self.settings.retention
 
     def report_lost_event(self, why: str) -> None:
         """Counts and logs an event about the relay that the database could not store."""
-        self.tally.events_lost += 1
+        self.events_lost += 1
         event(logging.ERROR, "event_lost", why=why)

@@ -34,6 +34,8 @@ class Replica:
     def __init__(self, process: Process) -> None:
         self.process = process
         self.handover = Handover(process.settings)
+        #: The counts of a single database. It stays empty with several, since each has its own.
+        self.tally = Tally(process.destinations)
         self._several = process.settings.databases.is_present
         self._databases = ServedDatabases(process, self._terms, on_stopped=self.handover.pass_on)
         self._single: ServedDatabase | None = None if self._several else self._databases.by_name[""]
@@ -47,7 +49,7 @@ class Replica:
         process = self.process
         if self._several:
             return Terms(Tally(()), syncs=True, compared=None, logs_as_listed=True)
-        return Terms(process.tally, syncs=False, compared=process.settings, logs_as_listed=process.until_idle)
+        return Terms(self.tally, syncs=False, compared=process.settings, logs_as_listed=process.until_idle)
 
     async def check(self, patience_s: float = STARTUP_S) -> str | None:
         """Waits for a single database, and returns a sentence about its schema. Raises an error if it is unusable."""
@@ -94,7 +96,6 @@ class Replica:
         before = set(self.process.destinations), self.process.settings.registry.generation
         self.process.settings = settings
         self.process.destinations.replace(destinations)
-        self.process.skipped = settings.destination_names() - self.process.destinations.keys()
         # Other changes, such as a renewed secret, make no job due, and must not start a serverless database.
         may_make_due = before != (set(self.process.destinations), settings.registry.generation)
         for each in self._databases.by_name.values():

@@ -37,7 +37,7 @@ def sources(process: Process, databases: ServedDatabases, *, several: bool, outd
         proxy_down=lambda: process.senders.proxy_fault() is not None,
         behind_s=lambda: _behind_s(process.loops),
         outdated=outdated,
-        events_lost=lambda: process.tally.events_lost,
+        events_lost=lambda: process.events_lost,
         databases=_of_list(process, databases) if several else None,
         rests=rests if process.settings.database.sleeps else None,
     )

@@ -44,7 +44,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     from relay.web.admin.service import AdminService  # noqa: PLC0415
     from relay.web.admin.sleep import SleepView  # noqa: PLC0415
 
-    local = LocalState(process.tally, replica.sources().slots)
+    local = LocalState(replica.tally, replica.sources().slots)
     pool = partial(open_pool, name="relay web", on_event_lost=process.report_lost_event, pool_size=2)
     service = partial(
         AdminService,

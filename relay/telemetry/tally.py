@@ -100,8 +100,6 @@ class Tally:
         self.settle_jobs = Buckets(_BATCH)
         #: When jobs were last settled, on the monotonic clock.
         self.settled_s = -math.inf
-        #: Events of the relay that could not be written.
-        self.events_lost = 0
         #: The counts that are in outbox.traffic already, by destination.
         self.written: dict[str, list[int]] = {}
 

@@ -1,7 +1,7 @@
 """What only the answering replica knows: its circuit breakers, and its attempts in each minute of the last hour.
 
 The API's deprecated keys have these values. outbox.traffic cannot replace them: it has the sum of all replicas, which a
-program that asks each replica would count several times. With several databases, they cover all of them together.
+program that asks each replica would count several times. With several databases, no attempts are counted here.
 """
 
 import asyncio
