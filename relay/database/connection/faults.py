@@ -55,7 +55,7 @@ ERRORS = (psycopg.Error, *UNAVAILABLE)
 _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
 # libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
 _REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
-_FULL = re.compile("too many (clients|connections)|remaining connection slots")
+FULL = re.compile("too many (clients|connections)|remaining connection slots")
 _PLAIN_NAME = re.compile("[a-z_][a-z0-9_]*")
 _AUDIT_ID_USED = (
     "the change cannot be recorded, and was not made: the sequence of outbox.operation gives ids that were used; "
@@ -98,7 +98,7 @@ def raise_if_cancelled() -> None:
 
 def is_full(error: Exception) -> bool:
     """Whether the server has refused a connection because it has none left."""
-    return _FULL.search(str(error)) is not None
+    return FULL.search(str(error)) is not None
 
 
 def raise_if_audit_id_used(error: Exception) -> None:

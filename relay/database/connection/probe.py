@@ -6,7 +6,7 @@ from typing import Any
 
 from psycopg import errors
 
-from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, failed_login, raise_if_cancelled
+from relay.database.connection.faults import ERRORS, FULL, LOGIN_REFUSED, failed_login, raise_if_cancelled
 from relay.database.connection.identity import fetch_tokens
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.lookalikes import refuse_lookalike
@@ -21,7 +21,7 @@ IF_STARTING = "if the server is slow to start, raise database.connect_timeout_s"
 _AWAY = re.compile(
     "connection refused|connection reset|timed out|no route to host|is unreachable|no such file or directory"
     "|failed to resolve host|could not translate host|closed the connection|eof detected|terminating connection"
-    "|the database system is|too many (clients|connections)|remaining connection slots",
+    f"|the database system is|{FULL.pattern}",
     re.IGNORECASE,
 )
 

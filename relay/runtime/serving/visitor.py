@@ -25,6 +25,7 @@ from relay.rules.shares import ALIVE_S
 from relay.runtime.process import Process
 from relay.runtime.serving.lookout import Lookout
 from relay.telemetry.tally import Gauge
+from relay.text.commands import on_database
 
 
 class Answer(NamedTuple):
@@ -49,8 +50,7 @@ class _Known(NamedTuple):
 def refuse_unusable(schema: Comparison, name: str) -> None:
     """Raises SchemaError unless a replica can use the schema of the database with this name."""
     if not schema.usable:
-        migrate = f"`relay migrate --database {name}`" if name else "`relay migrate`"
-        raise SchemaError(schema.sentence.replace("`relay migrate`", migrate))
+        raise SchemaError(on_database(schema.sentence, name))
 
 
 class Visitor:
