@@ -7,7 +7,13 @@ from typing import Literal, Self, get_args
 
 from relay.text.commands import on_database
 
-# Findings are shown in this order, so that a cause stands before its effects.
+# Findings are shown in the order of `Code`, so that a cause stands before its effects.
+_CriticalOfDestination = Literal[
+    "destination_failing", "destination_unregistered", "destination_unserved", "replicas_disagree"
+]
+_WarningOfDestination = Literal[
+    "destination_paused", "jobs_failing", "jobs_overdue", "jobs_expired", "dead_letters", "jobs_orphaned"
+]
 _Critical = Literal[
     "database_unavailable",
     "database_list_faulty",
@@ -15,21 +21,13 @@ _Critical = Literal[
     "no_replica",
     "replica_failing",
     "database_copy",
-    "destination_failing",
-    "destination_unregistered",
-    "destination_unserved",
-    "replicas_disagree",
+    _CriticalOfDestination,
     "capture_broken",
     "proxy_down",
     "endpoints_failing",
 ]
 _Warning = Literal[
-    "destination_paused",
-    "jobs_failing",
-    "jobs_overdue",
-    "jobs_expired",
-    "dead_letters",
-    "jobs_orphaned",
+    _WarningOfDestination,
     "jobs_unrouted",
     "capture_rows_unusable",
     "endpoints_unusable",
@@ -45,20 +43,7 @@ LEVELS: Mapping[Code, Level] = {
     code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(Code)
 }
 #: The subject of these is a destination.
-OF_DESTINATION: frozenset[Code] = frozenset(
-    {
-        "destination_failing",
-        "destination_unregistered",
-        "destination_unserved",
-        "replicas_disagree",
-        "destination_paused",
-        "jobs_failing",
-        "jobs_overdue",
-        "jobs_expired",
-        "dead_letters",
-        "jobs_orphaned",
-    }
-)
+OF_DESTINATION: frozenset[Code] = frozenset(get_args(Literal[_CriticalOfDestination, _WarningOfDestination]))
 #: With these, no destination of a database gets a job.
 STOP_ALL: frozenset[Code] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
 #: Replicas report these about themselves, in each database that they serve.
