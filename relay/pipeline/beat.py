@@ -9,7 +9,7 @@ from relay.database.store.clock import Clock
 from relay.database.store.fleet import Fleet
 from relay.model.endpoint import ALL_ENDPOINTS, ProxyFault
 from relay.model.fleet import Peer
-from relay.pipeline.queue import DestinationQueue
+from relay.pipeline.queue import DestinationQueue, apply_resumes
 from relay.rules.reported import OWN_KEY
 from relay.rules.shares import BEAT_S, Share, Shares
 from relay.slices import slices
@@ -73,7 +73,8 @@ class Beat:
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
         peers = await self._fleet.beat(state, idle=self._idle())
-        changed = self._share(self._shares.after_beat(sent_s, peers)) | self._end_waits(sent_s) | self._hold(peers)
+        changed = self._share(self._shares.after_beat(sent_s, peers))
+        changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
         for name in changed:
             self._on_change(name)
         if self._fleet.routing_failed:
@@ -154,10 +155,3 @@ class Beat:
                     queues[name].flow.hold(now_s, wait_s, since_s=now_s - age_s)
                     held.add(name)
         return held
-
-    def _end_waits(self, sent_s: float) -> set[str]:
-        """Ends the waits that began before an operator's resume; returns their destinations."""
-        now_s, queues, resumed = time.monotonic(), self._queues(), self._fleet.resumed
-        return {
-            name for name, age_s in resumed.items() if name in queues and queues[name].resume(sent_s - age_s, now_s)
-        }

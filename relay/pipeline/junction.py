@@ -13,6 +13,7 @@ from relay.model.sleep import Outage
 from relay.pipeline.backlogs import Backlogs
 from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
+from relay.pipeline.queue import apply_resumes
 from relay.pipeline.slots import SharedSlots
 
 
@@ -98,11 +99,9 @@ class Junction:
                 each.call()
 
     def resume(self, ages_s: Mapping[str, float], asked_s: float) -> None:
-        """Applies the resumes that an operator has made, so many seconds before a question that began at `asked_s`."""
-        now_s, queues = time.monotonic(), self.dispatcher.queues
-        for name, age_s in ages_s.items():
-            if name in queues and queues[name].resume(asked_s - age_s, now_s):
-                self.dispatcher.reconsider(name)
+        """Lets the destinations send again that an operator has resumed; see `apply_resumes`."""
+        for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
+            self.dispatcher.reconsider(name)
 
     def expects_call(self) -> bool:
         """Whether any destination is going to call a database; see `Waitlist.expects_call`."""

@@ -5,7 +5,7 @@ import logging
 import math
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job, Key, Token
@@ -232,15 +232,13 @@ class DestinationQueue:
         self._claim_asked = False
         prefetch = self._prefetch(now_s) if ahead else 0
         jobs = (self.flow.free(now_s) if slots is None else slots) + prefetch - self._queued(now_s)
-        retries = self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
-        return Capacity(max(0, jobs), max(0, min(jobs, retries)))
+        return Capacity(max(0, jobs), max(0, min(jobs, self._retry_room(now_s, prefetch))))
 
     def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
         """How many jobs may be claimed for `put_ahead`: as many again as are claimed ahead, or the `usual` number."""
         prefetch = self._prefetch(now_s)
         jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
-        retries = self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
-        return Capacity(jobs, max(usual.retries, min(jobs, retries)))
+        return Capacity(jobs, max(usual.retries, min(jobs, self._retry_room(now_s, prefetch))))
 
     def room(self, now_s: float) -> int:
         """How many more jobs may wait or start; negative if too many were claimed."""
@@ -248,9 +246,11 @@ class DestinationQueue:
 
     def has_room_for_retries(self, now_s: float) -> bool:
         """Whether a retry may be claimed."""
-        return (
-            min(self.room(now_s), self.flow.free_for_retries(now_s) + self._prefetch(now_s) - self.waiting_retries) > 0
-        )
+        return self.room(now_s) > 0 and self._retry_room(now_s, self._prefetch(now_s)) > 0
+
+    def _retry_room(self, now_s: float, prefetch: int) -> int:
+        """How many more retries may wait or start, if `prefetch` jobs are claimed beyond the free slots."""
+        return self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
 
     def wants_claim(self, now_s: float) -> bool:
         """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""
@@ -407,3 +407,12 @@ class DestinationQueue:
             return "rate"
         total = self.destination.max_in_flight_total
         return "total" if self.backlog and total is not None and self.flow.in_flight >= total else self.limit
+
+
+def apply_resumes(queues: Mapping[str, DestinationQueue], ages_s: Mapping[str, float], asked_s: float) -> set[str]:
+    """Ends each wait that began before an operator resumed its destination. Returns the names of those destinations.
+
+    `ages_s` says how long ago each destination was resumed, as read by a statement that was sent at `asked_s`.
+    """
+    now_s = time.monotonic()
+    return {name for name, age_s in ages_s.items() if name in queues and queues[name].resume(asked_s - age_s, now_s)}
