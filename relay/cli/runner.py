@@ -173,7 +173,7 @@ async def open_database(settings: Settings, *, changes: bool = False) -> AsyncIt
         prepared_statements=False,
         connect_timeout_s=settings.database.connect_timeout_s,
         statement_timeout_s=settings.database.statement_timeout_s,
-        on_event_lost=remark,
+        on_warning=remark,
     )
     async with waking(settings, changes=changes), database:
         yield database

@@ -83,7 +83,7 @@ async def served(
 
 def _pool(section: DatabaseSection) -> Database:
     report = partial(_report_lost_event, section.name)
-    return open_pool(section, "relay portal", on_event_lost=report, stays_connected=_stays_connected(section))
+    return open_pool(section, "relay portal", on_warning=report, stays_connected=_stays_connected(section))
 
 
 def _stays_connected(section: DatabaseSection) -> bool:

@@ -57,9 +57,7 @@ class Replica:
             return None
         process, settings = self.process, self.process.settings
         schema, destinations = await usable_schema(settings, patience_s), list(process.destinations.values())
-        async with open_pool(
-            settings.database, process.connection_name, on_event_lost=process.report_lost_event
-        ) as pool:
+        async with open_pool(settings.database, process.connection_name, on_warning=process.report_lost_event) as pool:
             await pool.wait(STARTUP_S)
             await retried(lambda: refuse_problems(schema, pool))
             await retried(lambda: report_differences(pool, settings, destinations, process.skipped))

@@ -68,7 +68,7 @@ def open_pool(
     database: DatabaseSection,
     name: str,
     *,
-    on_event_lost: Callable[[str], None],
+    on_warning: Callable[[str], None],
     pool_size: int | None = None,
     stays_connected: bool = True,
     frugal: bool = False,
@@ -85,5 +85,5 @@ def open_pool(
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,
         statement_timeout_s=database.statement_timeout_s,
-        on_event_lost=on_event_lost,
+        on_warning=on_warning,
     )

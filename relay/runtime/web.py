@@ -45,7 +45,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     from relay.web.admin.sleep import SleepView  # noqa: PLC0415
 
     local = LocalState(replica.tally, replica.sources().slots)
-    pool = partial(open_pool, name="relay web", on_event_lost=process.report_lost_event, pool_size=2)
+    pool = partial(open_pool, name="relay web", on_warning=process.report_lost_event, pool_size=2)
     service = partial(
         AdminService,
         replica=process.locked_by,

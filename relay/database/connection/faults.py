@@ -14,7 +14,7 @@ from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
 CONFLICTS = (errors.UniqueViolation, errors.DeadlockDetected, errors.LockNotAvailable, errors.SerializationFailure)
 # The warnings that an event could not be written, and that a new definition of a capture ends its subscribers' events.
 # The transaction was committed all the same.
-EVENT_LOST = ("01R00", "01R01")
+OWN_WARNINGS = ("01R00", "01R01")
 # A standby refuses BEGIN READ WRITE with FeatureNotSupported.
 STANDBY = (errors.ReadOnlySqlTransaction, errors.FeatureNotSupported)
 # The server refuses this user's password or token.

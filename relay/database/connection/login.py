@@ -13,7 +13,7 @@ from psycopg import AsyncConnection, IsolationLevel, errors
 from psycopg.errors import Diagnostic
 
 from relay.database.connection.exchange import Exchange
-from relay.database.connection.faults import EVENT_LOST, NoTokenError, refuses_login
+from relay.database.connection.faults import OWN_WARNINGS, NoTokenError, refuses_login
 from relay.database.connection.identity import connect_with_token, fetch_tokens, lacks_token
 from relay.errors import ConfigError
 from relay.model.login import IdentityDsn
@@ -101,11 +101,11 @@ class Connection(AsyncConnection[Any]):
 
     @classmethod
     async def connect(  # type: ignore[override]
-        cls, _conninfo: str = "", *, login: Login, on_event_lost: Callable[[str], None] | None = None, **options: Any
+        cls, _conninfo: str = "", *, login: Login, on_warning: Callable[[str], None] | None = None, **options: Any
     ) -> Self:
         """Opens a connection. If the server refuses the credentials and they have changed since, tries the new ones.
 
-        `on_event_lost` gets the reason when an event of the relay cannot be written.
+        `on_warning` gets the text of each warning that the relay's SQL functions raise; see OWN_WARNINGS.
 
         Raises errors.InvalidPassword if there are no credentials or the server refuses them, and another
         psycopg.OperationalError if the server is unreachable.
@@ -124,8 +124,8 @@ class Connection(AsyncConnection[Any]):
                 tried = dsn
             else:
                 login.refusal = None
-                if on_event_lost is not None:
-                    connection.add_notice_handler(partial(_report_lost_event, on_event_lost))
+                if on_warning is not None:
+                    connection.add_notice_handler(partial(_pass_on_warning, on_warning))
                 await _set_transaction_mode(connection)
                 return connection
         raise errors.InvalidPassword(login.refusal or "")
@@ -153,6 +153,6 @@ async def _set_transaction_mode(connection: Connection) -> None:
         raise
 
 
-def _report_lost_event(on_event_lost: Callable[[str], None], notice: Diagnostic) -> None:
-    if notice.sqlstate in EVENT_LOST:
-        on_event_lost(notice.message_primary or "")
+def _pass_on_warning(on_warning: Callable[[str], None], notice: Diagnostic) -> None:
+    if notice.sqlstate in OWN_WARNINGS:
+        on_warning(notice.message_primary or "")

@@ -95,7 +95,7 @@ class Database:
         connect_timeout_s: float = 5.0,
         connection_max_age_s: float = 3_600.0,
         statement_timeout_s: float = 30.0,
-        on_event_lost: Callable[[str], None] | None = None,
+        on_warning: Callable[[str], None] | None = None,
     ) -> None:
         self._login = Login(dsn)
         self._statement_timeout_s = statement_timeout_s
@@ -111,7 +111,7 @@ class Database:
             configure=partial(_configure, prepare=prepared_statements),
             name=name,
             options={
-                "on_event_lost": on_event_lost,
+                "on_warning": on_warning,
                 "autocommit": True,
                 "context": adapters(),
                 "application_name": name,

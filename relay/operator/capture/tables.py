@@ -55,7 +55,7 @@ async def connected(
         prepared_statements=False,
         connect_timeout_s=section.connect_timeout_s,
         statement_timeout_s=section.statement_timeout_s,
-        on_event_lost=warn,
+        on_warning=warn,
     ) as database:
         yield database, user.into(User)
 

@@ -51,7 +51,7 @@ _DONE_SHARE, _DONE_S = 0.75, 3.75
 
 def outbox_pool(process: Process, section: DatabaseSection) -> Database:
     """Returns the pool that an outbox needs. It connects when its context is entered."""
-    return open_pool(section, process.connection_name, on_event_lost=process.report_lost_event, frugal=True)
+    return open_pool(section, process.connection_name, on_warning=process.report_lost_event, frugal=True)
 
 
 class Outbox:

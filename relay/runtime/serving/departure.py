@@ -48,6 +48,6 @@ class Departure:
     async def _count(self, process: Process) -> None:
         name, lost = process.connection_name, process.report_lost_event
         with contextlib.suppress(RelayError, *ERRORS):
-            async with open_pool(self._section, name, on_event_lost=lost, stays_connected=False) as database:
+            async with open_pool(self._section, name, on_warning=lost, stays_connected=False) as database:
                 self.identity = await identity(database)
                 self.unfinished = (await Destinations(database).status()).has_unfinished

@@ -61,7 +61,7 @@ class Lookout:
         async with self._guarded(), contextlib.AsyncExitStack() as stack:
             if database is None:
                 name, lost = f"{process.connection_name} visit", process.report_lost_event
-                pool = open_pool(self._section, name, on_event_lost=lost, pool_size=1, stays_connected=False)
+                pool = open_pool(self._section, name, on_warning=lost, pool_size=1, stays_connected=False)
                 database = await stack.enter_async_context(pool)
             status = await examine(database, Expected.by(process.settings))
             self.sighting = self.sighting._replace(findings=status.findings)

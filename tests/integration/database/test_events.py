@@ -203,7 +203,7 @@ async def test_an_event_that_cannot_be_written_aborts_its_settle_once(
     open_database: Callable[..., Awaitable[Database]], refusing: Jobs
 ) -> None:
     lost: list[str] = []
-    store = Store(await open_database("losing", on_event_lost=lost.append), locked_by="losing", lease_s=60)
+    store = Store(await open_database("losing", on_warning=lost.append), locked_by="losing", lease_s=60)
     id_ = await refusing.add()
     [job] = await claim(store)
     gone = Settlement(job, "dead", pauses=True, failure=FAILURE)

@@ -101,7 +101,7 @@ async def site_of(
     found = Site()
     services = Services(
         await directory_of(dsns, listed, timeout_s, sleeps=sleeper is not None),
-        partial(open_pool, name="relay web", on_event_lost=print, pool_size=2, stays_connected=False),
+        partial(open_pool, name="relay web", on_warning=print, pool_size=2, stays_connected=False),
         found.service(endpoints=POLICY),
         replica=_REPLICA,
         has_endpoints=True,

@@ -140,7 +140,7 @@ async def test_a_change_wakes_its_database(twins: dict[str, str]) -> None:
 async def test_a_pool_stays_open_for_a_slow_request_while_that_of_an_ended_one_closes(
     database: str, connection: Connection
 ) -> None:
-    create = partial(open_pool, on_event_lost=print, stays_connected=False)
+    create = partial(open_pool, on_warning=print, stays_connected=False)
     directory = await directory_of({"slow": database, "quick": database}, sleeps=True)
     pools = Pools(directory, lambda section: create(section, section.name))
 
