@@ -1,11 +1,9 @@
 """The dashboard and the portal of real processes, counted at a proxy before a database that sleeps."""
 
 import asyncio
-import contextlib
 import dataclasses
 
 import pytest
-from psycopg.conninfo import make_conninfo
 
 from relay.web.admin.templating import REFRESH
 from tests.integration.portal.customers import BASE, ORIGIN, customer_of
@@ -16,30 +14,12 @@ from tests.support.databases import insert, run
 from tests.support.endpoints import enable
 from tests.support.ports import free_port
 from tests.support.replica import PATIENCE_S
-from tests.support.tcp_proxy import TcpProxy
 from tests.support.web import client, origin_of
+from tests.system.sleep.proxy import Counting
 
 # Within a test only a wake request leads to a visit.
 SLEEP = {"sleep_after_s": 1, "visit_s": 1_000_000}
 FORGOTTEN = "UPDATE outbox.portal_session SET expires_at = now() - interval '2 d'"
-
-
-class Counting(TcpProxy):
-    """Counts the connections so far, and those that are open."""
-
-    total = open = 0
-
-    async def _connected(self, reader, writer):
-        self.total, self.open = self.total + 1, self.open + 1
-        from_server, to_server = await asyncio.open_connection("127.0.0.1", self.to)
-        await asyncio.gather(_carry(reader, to_server), _carry(from_server, writer))
-        self.open -= 1
-
-
-async def _carry(reader, writer):
-    with contextlib.suppress(ConnectionError), contextlib.closing(writer):
-        while data := await reader.read(1 << 16):
-            writer.write(data)
 
 
 async def eventually(condition):
@@ -61,7 +41,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
         client(origin_of(beside)) as at_replica,
         client(origin_of(alone)) as at_portal,
     ):
-        proxied = make_conninfo(dsn, port=proxy.port)
+        proxied = proxy.dsn(dsn)
         await enable(
             installation,
             destinations={"billing": {"url": receiver.url("/billing"), "topics": ["bill"]}},
@@ -76,7 +56,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
 
         async def sleeps():
             page = await admin.get(f"/admin{within}/attempts", headers={REFRESH: "1"})
-            return "sleeps: last seen" in page.text and not proxy.open
+            return "sleeps: last seen" in page.text and not proxy.open()
 
         async def enter(port):
             link = await admin.post(f"/admin/api/v1{within}/tenants/acme/portal/link", json={})
@@ -89,14 +69,14 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
         await customer.read("/")
         await eventually(sleeps)
 
-        before = proxy.total
+        before = len(proxy.links)
         for _ in range(20):
             for path in ("/admin/", f"/admin{within}/", "/metrics", "/livez", "/readyz"):
                 assert (await admin.get(path, headers={REFRESH: "1"})).status_code == 200
             for each in (at_replica, at_portal):
                 assert (await each.get(f"{BASE}/open")).status_code == 200
             assert await sleeps()
-        assert proxy.total == before
+        assert len(proxy.links) == before
         # The portal has deleted the old session without a timer.
         assert await run(dsn, "SELECT count(*) FROM outbox.portal_session") == [(1,)]
 
