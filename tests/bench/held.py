@@ -31,6 +31,7 @@ from tests.bench import cpu
 from tests.bench.arrivals import Arrivals
 from tests.bench.rig import NAME, PAYLOAD, Rig
 from tests.bench.stage import OPTIONS, watched
+from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 
 RATE_PER_S = 500
@@ -141,7 +142,7 @@ async def _window(
     return Window(
         per_s=jobs / spent.wall_s,
         p50_ms=1000 * waits_s[len(waits_s) // 2],
-        p99_ms=1000 * waits_s[int(0.99 * len(waits_s))],
+        p99_ms=1000 * p99(waits_s),
         postgres_ms=1000 * (spent.postgres_s - inserting_s) / jobs,
         pages=(delivering + periodic) / jobs,
         periodic_pages=periodic / jobs,

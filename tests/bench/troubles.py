@@ -25,6 +25,7 @@ from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.arrivals import Arrivals
 from tests.bench.rig import NAME, Rig
+from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 
 MOST = 1.5
@@ -246,7 +247,7 @@ def table(found: Mapping[str, Cost]) -> list[str]:
         print(
             f"{name:46}{cost.per_s:8.0f}{cost.client_ms:11.3f}{ratios['client']:7.2f}{cost.postgres_ms:8.3f}"
             f"{ratios['PG']:7.2f}{cost.median_ms:15.1f}{ratios['urgent p50']:7.2f}"
-            f"{cost.waits_ms[int(0.99 * len(cost.waits_ms))]:7.1f}",
+            f"{p99(cost.waits_ms):7.1f}",
             flush=True,
         )
         faults += [f"{name}: {what} costs {ratio:.2f} times as much" for what, ratio in ratios.items() if ratio > MOST]

@@ -14,9 +14,9 @@ from tests.bench.databases.plan import COUNTS, SLOTS, Plan
 from tests.bench.databases.side import QUIET, Side, Site
 from tests.bench.databases.valve import Valve
 from tests.bench.rig import NAME
-from tests.stress.tenants.load import p99
 from tests.stress.tenants.plan import by_turns
 from tests.stress.tenants.seed import without_triggers
+from tests.support.percentile import p99
 
 Turns = Sequence[tuple[float, float]]
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from relay.local.sandbox import Sandbox
 from tests.stress.crowd.run import PATIENCE_S, Destinations, Run, running
+from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 
 _NAMES = [f"d-{number:04}" for number in range(5_000)]
@@ -131,7 +132,7 @@ async def _measured(
     run.count_files()
 
     def p99_ms(ids: Sequence[int]) -> float:
-        return round(1000 * sorted(waits_s[id_] for id_ in ids)[int(0.99 * len(ids))], 1)
+        return round(1000 * p99([waits_s[id_] for id_ in ids]), 1)
 
     return Measured(
         first_p50_s=round(statistics.median(waits_s[id_] for id_ in first), 2),

@@ -13,10 +13,11 @@ from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import arrived, receiver
 from tests.bench.tls import Chain
-from tests.stress.tenants.load import EACH_HOST, p99, waits_ms
+from tests.stress.tenants.load import EACH_HOST, waits_ms
 from tests.stress.tenants.receivers import receivers
 from tests.stress.tenants.seed import TOPIC, Population
 from tests.stress.tenants.side import PATIENCE_S, QUIET, Side, Template, template
+from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 
 HOSTS = 5_000

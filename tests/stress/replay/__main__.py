@@ -35,7 +35,8 @@ from relay.local.sandbox import Sandbox
 from relay.operator.replays import Replays
 from relay.operator.selection import Selection
 from tests.stress.fleet.figures import inversions as first_inversions
-from tests.stress.replay.figures import doubled, inversions, p99
+from tests.stress.replay.figures import doubled, inversions
+from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.replica import Installation

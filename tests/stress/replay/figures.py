@@ -1,15 +1,9 @@
 """What the arrivals say about a replay."""
 
-import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from tests.support.receiver import Arrival
-
-
-def p99(values: Sequence[float]) -> float:
-    """The 99th percentile."""
-    return sorted(values)[math.ceil(0.99 * len(values)) - 1]
 
 
 def doubled(arrivals: Sequence[Arrival]) -> int:

@@ -11,6 +11,7 @@ from tests.stress.tenants.figures import Figure, of_turns
 from tests.stress.tenants.plan import Plan, by_turns
 from tests.stress.tenants.seed import TOPIC, without_triggers
 from tests.stress.tenants.side import BUSY, PATIENCE_S, QUIET, Side, addressed
+from tests.support.percentile import p99
 
 _BUSY_TENANT, _QUIET_TENANT = "t-1", "solo-1"
 _QUIET_PER_S = 100
@@ -161,11 +162,6 @@ async def waits_ms(side: Side, owners: Sequence[str], per_s: float, *, until: Ca
     await side.until(lambda: time.monotonic() > give_up_s or all(entity in at_s for entity, _ in committed))
     waits = [1000 * max(at_s.get(entity, give_up_s) - committed_s, 0.0) for entity, committed_s in committed]
     return [waits[number :: len(owners)] for number in range(len(owners))]
-
-
-def p99(values: Sequence[float]) -> float:
-    """The value that 99 of 100 do not exceed."""
-    return sorted(values)[round(0.99 * len(values)) - 1]
 
 
 def _signal(side: Side, number: signal.Signals) -> None:

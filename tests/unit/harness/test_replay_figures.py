@@ -1,6 +1,7 @@
 """The figures of `make replay` show a replay that is incomplete or out of order."""
 
-from tests.stress.replay.figures import doubled, inversions, p99
+from tests.stress.replay.figures import doubled, inversions
+from tests.support.percentile import p99
 from tests.support.receiver import Arrival
 
 
