@@ -2,9 +2,12 @@
 
 from pathlib import Path
 
+import click
 import pytest
 
 import relay
+from relay import config
+from relay.cli.names import Names
 from relay.config import Settings, load
 from relay.errors import ConfigError
 from tests.unit.config.conftest import Load, Refused
@@ -108,6 +111,21 @@ def test_the_process_environment_is_the_default(tmp_path: Path, monkeypatch: pyt
 def test_the_settings_class_does_not_read_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RELAY_REPLICA_LEASE_S", "1234")
     assert Settings.model_validate({"database": {"dsn": "postgresql:///app"}}).replica.lease_s == 60
+
+
+@pytest.mark.parametrize(
+    ("option", "variable", "chosen"), [(Path("a.yaml"), "b.yaml", "a"), (None, "b.yaml", "b"), (None, "", "relay")]
+)
+def test_shell_completion_finds_the_same_file_as_the_configuration(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: Path | None, variable: str, chosen: str
+) -> None:
+    for name in ("a", "b", "relay"):
+        (tmp_path / f"{name}.yaml").write_text(f"destinations: {{{name}: {{url: 'http://127.0.0.1/', signed: false}}}}")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RELAY_CONFIG", variable)
+    completed = Names(("destinations",))(click.Context(click.Command("ping"), obj=option), click.Argument(["name"]), "")
+    loaded = config.load(option, {"RELAY_CONFIG": variable, "RELAY_DATABASE_DSN": "postgresql:///app"})
+    assert [each.value for each in completed] == list(loaded.destinations) == [chosen]
 
 
 def test_only_the_configuration_reads_the_environment() -> None:
