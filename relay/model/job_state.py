@@ -119,3 +119,8 @@ class JobState:
     tenant: str | None = None
     missed_by: Sequence[DisabledEndpoint] = ()
     earlier_deliveries: Sequence[EarlierDelivery] = ()
+
+    @property
+    def is_erased(self) -> bool:
+        """Whether an operator has erased its content, so that it is never sent again."""
+        return self.operation is not None and self.operation.verb == "erase"

@@ -211,7 +211,7 @@ def _refusal(job_id: int, status: str) -> str:
 async def with_request(details: _Details, destinations: Mapping[str, Destination], database: str) -> _Details:
     """Returns the same job with its `request`, which has a body only if the job has its `content`."""
     own = destinations.get(details.job.destination or "")
-    if own is None or not own.requests:
+    if own is None or not own.requests or details.job.is_erased:
         return details
     return replace(details, request=await request_of(details.job, details.content, own, database))
 

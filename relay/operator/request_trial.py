@@ -30,10 +30,11 @@ class RequestTrial:
 async def try_requests(
     database: Database, destination: Destination, selection: Selection, *, most: int, database_name: str
 ) -> RequestTrial:
-    """Makes the requests of the newest `most` selected jobs in any status."""
+    """Makes the requests of the newest `most` selected jobs in any status, and leaves out the erased ones."""
     stored = await Jobs(database, actor="").stored(await newest_ids(database, selection, most=most))
     tried = [
         TriedJob(job.id, job.topic, await request_of(job, content, destination, database_name))
         for job, content in reversed(stored)
+        if not job.is_erased
     ]
     return RequestTrial(destination.name, tried)

@@ -56,6 +56,14 @@ async def test_a_trial_shows_the_requests_of_the_newest_jobs_without_needing_the
     assert shown[-2] == f"job {good}, order.paid: POST as a/b"
 
 
+async def test_an_erased_job_has_no_request_and_is_not_tried(relay, insert):
+    good, erased = await insert("chat", key="k", payload=PAYLOAD), str(await insert("chat", payload=PAYLOAD))
+    assert (await relay("job", "erase", erased, "--discard", "--why", "asked", "--yes")).code == 0
+    shown = (await relay("try-request", "chat")).out.splitlines()
+    assert (shown[0], shown[2]) == ("1 job of chat tried; 0 would be dead", f"job {good}, order.paid: POST as a/b")
+    assert "dead letter" not in (await relay("job", "show", erased, "--payload")).out
+
+
 async def test_a_trial_names_the_line_of_a_body_that_replicas_would_skip(relay, configured):
     configured.write_text(
         "replica: {skip_broken_destinations: true}\ndestinations:\n  good: {url: 'https://a.example/', signed: false}\n"
