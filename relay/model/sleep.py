@@ -41,6 +41,7 @@ class Visited(NamedTuple):
     due_in_s: float | None
     held: Sequence[tuple[str, bool, float]] | None
     resumed: Mapping[str, float] | None
+    paused: Sequence[str] | None
     untidy: bool
     attended: bool
     identity: str

@@ -33,7 +33,8 @@ class Missed:
 class Summary:
     """What a run has done. `failed` counts attempts, and the other numbers count jobs.
 
-    `held` has the destinations whose breaker or Retry-After still lasts. `list_faults` are about `databases.listed`.
+    `held` has the destinations that are paused in any database, or whose breaker or Retry-After still lasts.
+    `list_faults` are about `databases.listed`.
     """
 
     ended: Ending
@@ -108,6 +109,8 @@ class UntilIdle:
         process, now_s = self._replica.process, time.monotonic()
         counts = [found for each in self._replica.served for found in (*each.tally.of.values(), each.tally.endpoints)]
         reclaimed = sum(each.reclaimed for each in counts)
+        paused = {name for each in self._replica.served for name in each.paused}
+        queues = process.junction.dispatcher.queues
         return Summary(
             ended=self._ended,
             duration_s=round(now_s - self._began_s, 3),
@@ -116,7 +119,7 @@ class UntilIdle:
             dead=sum(each.dead for each in counts),
             discarded=sum(sum(each.discarded.values()) for each in counts),
             reclaimed=reclaimed,
-            held=sorted(name for name, each in process.junction.dispatcher.queues.items() if each.flow.wait_s(now_s)),
+            held=sorted(name for name, each in queues.items() if name in paused or each.flow.wait_s(now_s)),
             missed=self._missed,
             list_faults=process.directory.faults,
         )

@@ -142,6 +142,11 @@ class ServedDatabase:
         return self._visitor.seen_s > -math.inf or self.tried.is_set()
 
     @property
+    def paused(self) -> Sequence[str]:
+        """The destinations that were paused in it at the last visit."""
+        return self._visitor.paused
+
+    @property
     def is_finished(self) -> bool:
         """Whether it has no more work, or cannot be served."""
         return self.machine.is_at_rest or (self.machine.refusal is not None and self.outbox is None)

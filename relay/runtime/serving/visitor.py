@@ -66,6 +66,8 @@ class Visitor:
         self.seen_s = -math.inf
         #: The database's latest sample.
         self.gauges: Sequence[Gauge] = ()
+        #: The destinations that were paused when the database last answered.
+        self.paused: Sequence[str] = ()
         self._known: _Known | None = None
         settings = process.settings
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
@@ -137,6 +139,7 @@ class Visitor:
     def _remember(self, visit: Row, work: Row, began_s: float) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
         found, junction = work.into(Visited), self._process.junction
+        self.paused = found.paused or ()
         lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
         self._known = _Known(visit.calm, found, began_s + self._tidy_s()) if lasts else None
         junction.resume(found.resumed or {}, began_s)

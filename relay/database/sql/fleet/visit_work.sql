@@ -5,7 +5,7 @@
 --
 -- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
 -- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
--- seconds until its first job is due. `resumed` is that of beat.sql.
+-- seconds until its first job is due. `resumed` is that of beat.sql, and `paused` has the paused destinations.
 --
 -- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
 -- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new database
@@ -53,7 +53,7 @@ pending AS MATERIALIZED (
 registry AS MATERIALIZED (
     SELECT min(d.paused_until) AS resumes_at, max(d.generation) AS generation,
            bool_or(d.topics <> '{}' OR d.retired_at IS NOT NULL) AS subscribed,
-           bool_or(d.paused_at IS NOT NULL) AS paused,
+           array_agg(d.name) FILTER (WHERE d.paused_at IS NOT NULL) AS paused,
            jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at)) FILTER (WHERE d.resumed_at <= now()) AS resumed
       FROM outbox.destination d
 ),
@@ -104,10 +104,10 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
                              FROM pending p
                             WHERE p.held AND isfinite(p.at)), '[]')
        END AS held,
-       r.resumed,
+       r.resumed, r.paused,
        (n.job_at > s.taken_at AND n.job_at <= now()
         OR (SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1) BETWEEN s.taken_at AND now()
-           AND (isfinite(s.taken_at) OR r.paused)
+           AND (isfinite(s.taken_at) OR r.paused IS NOT NULL)
         OR s.taken_at NOT BETWEEN now() - %(tidy_s)s::float8 * interval '1 s' AND clock_timestamp()
            AND (n.job_at IS NOT NULL
                 OR (SELECT min(a.failed_at) FROM outbox.attempt a) IS NOT NULL
