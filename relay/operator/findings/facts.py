@@ -1,27 +1,36 @@
 """What the findings are made from, beside a `Status`. All times are the database's."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Self
 
 from relay.config import Settings
+from relay.config.destinations import DestinationSettings
 from relay.model.capture import Capture
+from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.rules.condition import LastError
 
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """What the configuration of the reading process wants registered: the topics of each destination."""
+    """The configuration of the process that reads the findings: each destination's topics and `rate_per_s_total`."""
 
     topics: Mapping[str, Sequence[str]]
     generation: int
+    rate_totals: Mapping[str, float | None] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, destinations: Mapping[str, Destination] | Mapping[str, DestinationSettings], generation: int) -> Self:
+        """Returns the values of these destinations, which may be resolved or as the file has them."""
+        topics = {name: each.topics for name, each in destinations.items()}
+        return cls(topics, generation, {name: each.rate_per_s_total for name, each in destinations.items()})
 
     @classmethod
     def by(cls, settings: Settings) -> Self:
-        """Returns what these settings want."""
-        return cls({name: each.topics for name, each in settings.destinations.items()}, settings.registry.generation)
+        """Returns the values of these settings."""
+        return cls.of(settings.destinations, settings.registry.generation)
 
 
 @dataclass(frozen=True, slots=True)

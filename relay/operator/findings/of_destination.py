@@ -10,10 +10,10 @@ from relay.operator.status import DestinationStatus, Status
 from relay.rules.advice import remedy_for
 from relay.rules.condition import LastError, obstacle
 from relay.rules.fingerprints import ROLLOUT_S, described
-from relay.rules.shares import ALIVE_S
+from relay.rules.shares import ALIVE_S, first_request_s
 from relay.text.commands import shell_word
 from relay.text.counts import counted, some_of
-from relay.text.times import instant
+from relay.text.times import duration, instant
 
 #: A due job starts within seconds, and a first retry succeeds as soon. Sleep adds the time between two visits.
 LATE_S = 60.0
@@ -188,6 +188,13 @@ class _Rule:
         condition = self._it.condition
         if condition is not None and condition.breaker != "closed":
             return f"wait for the receiver, or end that wait with `relay resume {self._name} --now`"
+        # The database does not record whether its visits are runs, nor their time limit.
+        if self._facts.visit_s is not None and (total := self._facts.expected.rate_totals.get(self._it.name)):
+            return (
+                "raise `rate_per_s_total` if the receiver can take more; under that limit, `relay run --until-idle` "
+                f"sends nothing in its first {duration(first_request_s(total))}, so runs need a longer `--time-limit`, "
+                "or `rate_per_s` instead"
+            )
         if condition is not None and condition.limit:
             return "raise that limit if the receiver can take more, or wait"
         return _ASLEEP if self._status.asleep else _SLOW if self._it.running else _IDLE

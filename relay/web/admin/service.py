@@ -152,8 +152,7 @@ class AdminService:
 
     async def overview(self) -> Overview:
         """Returns a snapshot of the outbox."""
-        topics = {name: each.topics for name, each in self._destinations.items()}
-        status = await examine(self._database, Expected(topics, self._generation()))
+        status = await examine(self._database, Expected.of(self._destinations, self._generation()))
         destinations = [
             DestinationView(
                 each, configured(self._destinations[each.name]) if each.name in self._destinations else None

@@ -68,6 +68,17 @@ async def test_a_pause_a_later_retry_and_a_scheduled_job_do_not_keep_a_run(
     assert (await run(installation)).items() >= {"ended": "idle", "delivered": 0, "failed": 1}.items()
 
 
+async def test_a_run_names_its_paused_destinations_even_if_it_has_no_work(installation: Installation) -> None:
+    destinations = {name: {"url": "http://127.0.0.1:9/"} for name in ("paused", "shop")}
+    installation.configure(destinations | {"foreign": destinations["shop"]})
+    await installation.command("sync")
+    for name in ("paused", "foreign"):
+        await installation.command("pause", name)
+    installation.configure(destinations)
+    assert (await run(installation))["held"] == ["paused"]
+    assert (await installation.command("run", "--until-idle")).output.endswith("; held back: paused\n")
+
+
 @pytest.mark.parametrize("limit", ["rate_per_s", pytest.param("rate_per_s_total", marks=pytest.mark.long)])
 async def test_jobs_that_wait_for_a_rate_limit_keep_a_run(
     installation: Installation, connection: Connection, receiver: Receiver, limit: str
@@ -95,6 +106,23 @@ async def test_a_run_says_that_it_ends_before_its_share_of_a_rate_begins(install
     done = await installation.command("run", "--until-idle", "--time-limit", "1m")
     errors = [each for each in map(json.loads, done.error.splitlines()) if each["event"] == "time_limit_too_short"]
     assert [(each["destination"], each["needed_s"]) for each in errors] == [("slow", 105)]
+
+
+async def test_jobs_that_are_overdue_since_runs_end_before_their_share_have_that_remedy(
+    installation: Installation, connection: Connection
+) -> None:
+    slow = {"url": "http://127.0.0.1:9/", "rate_per_s_total": 0.01}
+    installation.configure({"slow": slow}, database={"visit_s": "1m"})
+    await installation.command("sync")
+    await connection.execute(INSERT, ("slow", 0, 1))
+    await connection.execute(
+        "UPDATE outbox.job SET run_at = now() - interval '1 h', created_at = now() - interval '1 h'"
+    )
+    await run(installation, "--time-limit", "1s")
+    [finding] = json.loads((await installation.command("status", "--json")).output)["findings"]
+    assert finding["code"] == "jobs_overdue"
+    assert "in its first 1 min 45 s" in finding["remedy"]
+    assert "--time-limit" in finding["remedy"]
 
 
 async def test_a_run_reclaims_an_expired_lease_and_deletes_old_jobs(
