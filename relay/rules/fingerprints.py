@@ -16,7 +16,6 @@ from typing import Literal
 
 from relay.model.destination import Destination, Identity, PrivateKey
 from relay.model.fleet import Disagreement, Fingerprint
-from relay.text.times import duration
 
 #: For how many seconds replicas may disagree, as they do during a rollout.
 ROLLOUT_S = 600.0
@@ -74,17 +73,6 @@ def disagreement(published: Sequence[Fingerprint]) -> Disagreement | None:
     # It began when the second group appeared.
     ages_s = sorted(max(each.age_s for each in group) for group in groups.values())
     return Disagreement(about, sorted(_names(group) for group in groups.values()), ages_s[-2])
-
-
-def described(found: Disagreement) -> str:
-    """Returns who disagrees on what, and what to do about it."""
-    what = " and ".join({"url": "URLs", "secrets": "signing secrets"}[each] for each in found.about)
-    groups = " against ".join(", ".join(group) for group in found.groups)
-    return (
-        f"replicas have had different {what} for {duration(found.for_s)} ({groups}), and each job goes to whichever "
-        "claims it: give them one configuration, stop those that do not belong here, or use two destination names"
-        + (" (a cloud identity, and the use of `body`, count as parts of the URL)" if "url" in found.about else "")
-    )
 
 
 def _names(group: Iterable[Fingerprint]) -> list[str]:

@@ -9,7 +9,7 @@ from relay.operator.findings.facts import Facts, NamedJobs
 from relay.operator.status import DestinationStatus, Status
 from relay.rules.advice import remedy_for
 from relay.rules.condition import LastError, obstacle
-from relay.rules.fingerprints import ROLLOUT_S, described
+from relay.rules.fingerprints import ROLLOUT_S
 from relay.rules.shares import ALIVE_S, first_request_s
 from relay.text.commands import shell_word
 from relay.text.counts import counted, some_of
@@ -245,5 +245,13 @@ class _Rule:
     def _disagreement(self) -> Finding | None:
         if (found := self._it.disagreement) is None:
             return None
-        cause, _, remedy = described(found).rpartition(": ")
+        what = " and ".join({"url": "URLs", "secrets": "signing secrets"}[each] for each in found.about)
+        groups = " against ".join(", ".join(group) for group in found.groups)
+        cause = (
+            f"replicas have had different {what} for {duration(found.for_s)} ({groups}), and each job goes to "
+            "whichever claims it"
+        )
+        remedy = "give them one configuration, stop those that do not belong here, or use two destination names"
+        if "url" in found.about:
+            remedy += " (a cloud identity, and the use of `body`, count as parts of the URL)"
         return self._found("replicas_disagree", cause, remedy, self._facts.before(found.for_s))
