@@ -50,12 +50,13 @@ async def catch_up(
         each.topics or each.retired or each.generation for each in known.values()
     )
     newest = max([catalogue.generation, *(each.generation for each in known.values())])
-    lacks = is_new and (endpoints is not None or any(each.topics or each.name not in known for each in destinations))
-    if not (lacks or (generation > newest and (destinations or endpoints))):
-        # A sync writes the catalogue last, so it may have been interrupted before that.
-        if endpoints is None or catalogue.enabled is not None or generation < newest:
-            return None
-        destinations = ()
+    would_register = endpoints is not None or any(each.topics or each.name not in known for each in destinations)
+    is_behind = (is_new and would_register) or (generation > newest and bool(destinations or endpoints))
+    # A sync writes the catalogue last, so it may have been interrupted before that.
+    lacks_catalogue = endpoints is not None and catalogue.enabled is None and generation >= newest
+    if not (is_behind or lacks_catalogue):
+        return None
+    destinations = destinations if is_behind else ()
     if is_new:
         await database.transact(("route_later", {}))
     try:
