@@ -10,7 +10,7 @@ from relay.config.destinations import DestinationSettings
 from relay.model.capture import Capture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
-from relay.rules.condition import LastError
+from relay.rules.diagnosis.destination_condition import LastError
 
 
 @dataclass(frozen=True, slots=True)
