@@ -56,6 +56,8 @@ class Dialler:
         handshakes: Handshakes,
         body_bytes: int = BODY_BYTES,
     ) -> None:
+        #: Whether a new connection needs a handshake.
+        self.secure = uses_tls(url, proxy)
         self._url = url
         self._proxy = proxy
         self._context = context
@@ -64,11 +66,6 @@ class Dialler:
         self._pool = pool
         self._handshakes = handshakes
         self._body_bytes = body_bytes
-
-    @property
-    def secure(self) -> bool:
-        """Whether a new connection needs a handshake."""
-        return self._url.scheme == "https" or (self._proxy is not None and self._proxy.scheme == "https")
 
     @property
     def sessions(self) -> int:
@@ -155,6 +152,11 @@ class Dialler:
     def _peer(self, url: httpx.URL) -> Peer:
         context = cast("ssl.SSLContext", self._context)  # never None for an https URL
         return Peer(context, host(url).rstrip("."), port_of(url))
+
+
+def uses_tls(url: httpx.URL, proxy: httpx.URL | None) -> bool:
+    """Return whether a connection needs TLS, with the host or with the proxy."""
+    return url.scheme == "https" or (proxy is not None and proxy.scheme == "https")
 
 
 def host(url: httpx.URL) -> str:

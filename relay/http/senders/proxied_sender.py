@@ -8,6 +8,7 @@ from types import TracebackType
 import httpx
 
 from relay.errors import ProxyDownError
+from relay.http.connections.dial import uses_tls
 from relay.http.connections.resolver import Resolver
 from relay.http.proxy.dial import ProxyDialler, Way
 from relay.http.proxy.health_check import ProxyWatch, fault_of
@@ -91,7 +92,7 @@ class ProxiedSender(EndpointSender):
         return self._through_proxy(url, destination.egress, self._resolver)
 
     def _through_proxy(self, url: httpx.URL, policy: str | tuple[str, ...], resolver: Resolver) -> ProxyDialler:
-        secure = "https" in {url.scheme, httpx.URL(self._way.proxy.url).scheme}
+        secure = uses_tls(url, httpx.URL(self._way.proxy.url))
         return ProxyDialler(
             url,
             self._way,

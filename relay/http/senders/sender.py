@@ -13,7 +13,7 @@ import httpx
 
 from relay.errors import ConfigError, ShortageError
 from relay.http.auth.authentication import Authenticator, Authenticators, Headers, Request
-from relay.http.connections.dial import Dialler
+from relay.http.connections.dial import Dialler, uses_tls
 from relay.http.connections.pool import Pool
 from relay.http.connections.resolver import Resolver
 from relay.http.httpx_transport import ClientTransport
@@ -207,11 +207,10 @@ class Sender:
         return self._transports[route]
 
     def _dialler(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Dialler:
-        secure = url.scheme == "https" or (proxy is not None and proxy.scheme == "https")
         return Dialler(
             url,
             proxy,
-            context=self._context(destination.tls) if secure else None,
+            context=self._context(destination.tls) if uses_tls(url, proxy) else None,
             policy=destination.egress,
             resolver=self._resolver,
             pool=self.pool,
