@@ -12,6 +12,7 @@ from relay.config.secrets import REFERENCE, Secret
 from relay.config.url import proxy_url, webhook
 from relay.config.yaml_scalars import spelled_number
 from relay.model.filter import Filter
+from relay.rules.databases.list_validation import NAME
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.rules.requests.headers import header_fault, topic_header_fault
 from relay.rules.requests.method_and_path import path_fault
@@ -196,7 +197,7 @@ Topic = Annotated[
     matching(rf"{POSSIBLE_TOPIC}|[^\s*\0]{{1,250}}(\.\*)?", f"a topic ({TOPIC_RULE}), prefix.* or *"),
     WithJsonSchema({"type": "topic, `prefix.*` or `*`"}),
 ]
-Name = Annotated[str, matching(r"[a-z0-9][a-z0-9_-]{0,62}", "1 to 63 of a-z 0-9 _ -, beginning with a letter or digit")]
+Name = Annotated[str, matching(NAME.pattern, "1 to 63 of a-z 0-9 _ -, beginning with a letter or digit")]
 Suffix = Annotated[
     str,
     matching(
