@@ -38,7 +38,7 @@ class LoopState(Protocol):
 
     name: str
     succeeded_s: float
-    fault: tuple[Any, str] | None
+    fault: Any
 
     @property
     def behind_s(self) -> float: ...
