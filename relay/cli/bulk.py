@@ -43,7 +43,7 @@ async def check_destination(database: Database, jobs: Bulk, selection: Selection
 
 
 def remark_on_endpoints(selection: Selection, settings: Settings) -> None:
-    """Says so if a selection of dead letters leaves out those of endpoints."""
+    """Prints a remark if a selection of dead letters leaves out those of endpoints."""
     if settings.endpoints.is_present and leaves_out_endpoints(selection):
         remark(
             "the dead jobs of endpoints are left out unless --tenant or --destination names theirs; "

@@ -101,7 +101,7 @@ async def _check_all(
 
 
 def _merged(by_database: Mapping[str, Sequence[Verdict]]) -> list[Verdict]:
-    """Each verdict once, with its databases."""
+    """Returns each distinct verdict once, with the names of its databases in the subject."""
     return [
         replace(each, subject=f"{each.subject} ({some_of(names)})", sentence=_about(each, names))
         for each, names in shared(by_database).items()
@@ -115,12 +115,12 @@ def _about(verdict: Verdict, names: Sequence[str]) -> str:
 
 
 def _resumes(verdict: Verdict) -> bool:
-    """Without --database, its remedy would also end the pauses of other databases."""
+    """Whether the remedy has `relay resume`, which without --database would end other databases' pauses too."""
     return any("`relay resume" in each.remedy for each in verdict.findings)
 
 
 def _print(verdicts: Sequence[Verdict], *, as_json: bool, keyed: bool = False) -> int:
-    """Returns the exit code. If `keyed`, a line of JSON says that it is about no single database."""
+    """Prints the verdicts, and returns the exit code. With `keyed`, each line of JSON has `"database": null`."""
     for found in verdicts:
         findings = tuple(finding.in_database(SUBJECT.get().database) for finding in found.findings)
         each = replace(found, sentence=addressed(found.sentence), findings=findings)

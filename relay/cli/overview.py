@@ -44,7 +44,7 @@ class Seen:
 
     @property
     def rank(self) -> tuple[bool, ...]:
-        """Sorts those first from which nothing may be delivered."""
+        """The sort key, by which databases that may deliver nothing come first."""
         return self.status is not None, bool(self.status and self.status.is_served), not self.troubles
 
 
@@ -68,7 +68,7 @@ def _seen(name: str, outcome: Outcome[Status], copy: Finding | None) -> Seen:
 
 
 def _trouble(found: Finding, remarks: Mapping[str, str | None]) -> str:
-    """`remarks` has that of each destination in the database."""
+    """Returns a finding in the few words of a table row. `remarks` has the remark of each destination."""
     if found.code in _TROUBLES:
         return _TROUBLES[found.code]
     if found.code == "destination_unregistered" and not remarks:
@@ -124,7 +124,7 @@ def _database_row(each: Seen) -> tuple[str, ...]:
 
 
 def _sums(parts: Sequence[tuple[DestinationStatus, int]]) -> tuple[str, ...]:
-    """The cells of `_COUNTS` for destinations, each with the cap of its counts."""
+    """Returns the cells of `_COUNTS`, summed over destinations. Each destination comes with the cap of its counts."""
 
     def total(field: str, *, more: bool = False) -> str:
         more = more or any(getattr(each, field) >= cap for each, cap in parts)

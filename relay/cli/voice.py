@@ -13,9 +13,10 @@ from relay.text.escaping import escaped
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """The database on which a task works. It has no name if it is the only one.
+    """The database that a task's output is about. A single database has no name.
 
-    It is `among_all` unless --database chose it. Remarks are appended to `held`, if that is a list, and not printed.
+    `among_all` is true if the command works on all databases, and false if --database chose this one. If `held` is a
+    list, remarks are appended to it and not printed.
     """
 
     database: str = ""
@@ -29,7 +30,7 @@ SUBJECT = contextvars.ContextVar("subject", default=_NO_SUBJECT)
 
 @contextlib.contextmanager
 def about(database: str) -> Iterator[None]:
-    """Makes the database that --database has chosen the subject, also of the tasks that start inside the context."""
+    """A context in which output is about the database that --database chose. Tasks that start in it inherit that."""
     token = SUBJECT.set(Subject(database))
     try:
         yield
@@ -44,7 +45,7 @@ def addressed(sentence: str) -> str:
 
 
 def say(text: str) -> None:
-    """Prints lines for people on standard output. Among all databases, each begins with the name of its own."""
+    """Prints lines for people on standard output. In a command on all databases, each begins with its database."""
     click.echo("\n".join(_named(line) for line in text.split("\n")))
 
 

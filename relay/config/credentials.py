@@ -105,7 +105,7 @@ class _Reader:
 
 
 def _identity(auth: Auth, url: str) -> model.Identity | None:
-    """`url` is empty if it is a secret that cannot be read."""
+    """Returns the cloud identity in `auth`, if any. `url` is empty if it is a secret that cannot be read."""
     if auth.aws is not None:
         return model.AwsIdentity(**auth.aws.model_dump())
     if auth.google is not None:

@@ -69,7 +69,10 @@ def _text_fault(data: bytes) -> str | None:
 
 
 def _content(file: str) -> bytes:
-    """Return nothing if the file is missing or unreadable: it may be optional, and otherwise the library says so."""
+    """Return the file's content, or b"" if it is missing or unreadable.
+
+    Such a file may be optional, and otherwise the library reports it.
+    """
     with contextlib.suppress(OSError, ValueError):
         if Path(file).is_file():
             with Path(file).open("rb") as stream:

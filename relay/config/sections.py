@@ -99,7 +99,7 @@ class DatabaseSection(Section):
 
     @property
     def sleeps(self) -> bool:
-        """Whether a replica lets go of the database while it has no work."""
+        """Whether a replica disconnects from the database while it has no work."""
         return self.sleep_after_s is not None
 
     @property
@@ -109,7 +109,10 @@ class DatabaseSection(Section):
 
     @property
     def place(self) -> object:
-        """Equal for two sections that can share connections. Credentials in a file may differ, as it is read again."""
+        """A value that is equal for two sections that can share connections.
+
+        Credentials in a file may differ, because the file is read again.
+        """
         secrets = [each and (each.file or each) for each in (self.dsn, self.password, self.listen_dsn)]
         return secrets, [address_of(each) for each in (self.dsn, self.listen_dsn) if each], self._address
 
@@ -134,7 +137,7 @@ class DatabaseSection(Section):
         return self._current(self.dsn, self._address)
 
     def current_listen_dsn(self) -> str:
-        """Return the same for the connection that listens."""
+        """Like `current_dsn`, for the connection that listens."""
         address = dict(self._address)
         # A listed port is that of the pooler, which `listen_dsn` is there to bypass.
         if self.listen_dsn and any(has_port(each) for each in (self.dsn, self.listen_dsn) if each):

@@ -43,7 +43,10 @@ def warnings(settings: Settings) -> list[str]:
 
 
 def _doubtful_secrets(settings: Settings) -> Iterator[str]:
-    """Any text is a valid password or key of an HMAC, so only the other side can tell that it is the wrong one."""
+    """Warns of secrets with a byte order mark, outer spaces or invisible characters.
+
+    They are no error, because any text is a valid password or key of an HMAC.
+    """
     passwords = (settings.database.password, *(password for *_, password in settings.databases.connections()))
     places = [passwords, *((each.signatures, each.auth) for each in settings.destinations.values())]
     for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(places))}.items():
@@ -99,7 +102,10 @@ def _skipped(settings: Settings) -> Iterator[str]:
 
 
 def _short_lease(settings: Settings) -> Iterator[str]:
-    """A lease is renewed after a third of its time, so a job that waits for a slot can count on two thirds."""
+    """Warns if `replica.lease_s` is too short for the longest deadline.
+
+    A lease is renewed after a third of its time, so a job that waits for a slot can count on two thirds.
+    """
     longest_s = max(each.deadline_s for each in settings.destinations.values())
     needed_s = 1.5 * (longest_s + LEASE_MARGIN_S)
     if settings.replica.lease_s < needed_s:

@@ -84,7 +84,7 @@ def _latency(latency: Latency) -> str:
 
 
 def _text(figures: list[_Figure], latencies: list[str], verdict: str) -> str:
-    """`verdict` is the last line unless a figure is wrong."""
+    """Returns the figures as a table, the latencies, and `verdict`, which is replaced if a figure is wrong."""
     width = max(len(each.label) for each in figures)
     rows = [f"{each.label:<{width}}  {each.number:>7,}{'  WRONG' if each.is_wrong else ''}" for each in figures]
     broken = any(each.is_wrong for each in figures)

@@ -85,7 +85,8 @@ class Transport:
             while True:
                 sessions = self._dialler.sessions
                 result = await self._post_fresh(head, body, connect_timeout_s, until_s, wait, expires_s)
-                # If a session may have caused the fault, the peer is offered none now, so it costs no attempt.
+                # If a resumed session may have caused the fault, that session is now suspended. The request is then
+                # repeated without it, so that the fault costs the job no attempt.
                 if isinstance(result, Answer) or self._dialler.sessions >= sessions:
                     return result
         finally:

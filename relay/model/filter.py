@@ -10,7 +10,7 @@ Path = tuple[str | int, ...]
 
 @dataclass(frozen=True, slots=True)
 class Exists:
-    """Whether the payload has a value at `path`, null included, is as `wanted`."""
+    """Tests whether the payload has a value at `path`, null included. It passes if the answer is `wanted`."""
 
     path: Path
     wanted: bool

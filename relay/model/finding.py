@@ -42,11 +42,11 @@ Level = Literal["critical", "warning"]
 LEVELS: Mapping[Code, Level] = {
     code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(Code)
 }
-#: The subject of these is a destination.
+#: The codes whose subject is a destination.
 OF_DESTINATION: frozenset[Code] = frozenset(get_args(Literal[_CriticalOfDestination, _WarningOfDestination]))
-#: With these, no destination of a database gets a job.
+#: The codes that stop the deliveries to all destinations of a database.
 STOP_ALL: frozenset[Code] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
-#: Replicas report these about themselves, in each database that they serve.
+#: The codes that replicas report about themselves, in each database that they serve.
 OF_REPLICAS: frozenset[Code] = frozenset({"configuration_refused", "database_list_faulty"})
 _PLACES = {code: place for place, code in enumerate(LEVELS)}
 
@@ -77,7 +77,7 @@ class Finding:
         return self.subject if self.code in OF_DESTINATION else None
 
     def in_database(self, name: str) -> Self:
-        """Returns it with a remedy whose commands work on this one of several databases."""
+        """Returns the finding with `--database name` in the commands of its remedy."""
         return self if self.code in OF_REPLICAS else replace(self, remedy=on_database(self.remedy, name))
 
 
@@ -87,5 +87,5 @@ def finding(code: Code, subject: str, cause: str, remedy: str, since: datetime |
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
-    """Returns them in the order of `LEVELS`, and then by subject."""
+    """Returns the findings in the order of `LEVELS`, and then by subject."""
     return sorted(findings, key=lambda each: (_PLACES[each.code], each.subject))

@@ -26,11 +26,11 @@ class Peer:
 
 @dataclass(slots=True)
 class Reported:
-    """Which of a replica's attempts one database knows of. It outlasts the database's sleep."""
+    """Which of a replica's attempts it has reported to one database. This is kept while the database sleeps."""
 
-    #: Those that ended until then, on the monotonic clock.
+    #: The attempts that ended up to this time (monotonic) are reported.
     until_s: float = -math.inf
-    #: But not the deliveries to these destinations, which another session had locked.
+    #: Deliveries to these destinations are still to be reported, because another session had locked their rows.
     missed: list[Destination] = field(default_factory=list)
 
 

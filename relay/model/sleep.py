@@ -9,7 +9,7 @@ from relay.model.finding import Finding
 
 @dataclass(frozen=True, slots=True)
 class Rest:
-    """Whether the replica has let go of the database, and when it looks at it."""
+    """Whether a database sleeps, when the replica last visited it, and when it will next."""
 
     asleep: bool
     #: The seconds since the replica last saw the database; infinite if it never has.
@@ -19,7 +19,10 @@ class Rest:
 
 
 class Sighting(NamedTuple):
-    """The findings of a database and the result of sampled_jobs.sql; or the `twin` under whose name it is served."""
+    """What a visit has read for the dashboard: the database's findings, and the result of sampled_jobs.sql.
+
+    A duplicate has only `twin`, the name under which its database is served.
+    """
 
     findings: Sequence[Finding] = ()
     sampled_jobs: frozenset[int] = frozenset()

@@ -1,4 +1,4 @@
-"""Applies the rules of turns and of the waitlist to the databases that wait to claim for one destination."""
+"""Decides which database claims next for one destination, and wakes it. The rules are `Rota` and `Waitlist`."""
 
 import asyncio
 import time
@@ -11,14 +11,15 @@ from relay.rules.databases.waitlist import Waitlist
 # A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
 QUICK_S = 0.1
 _SLOW_S = 0.5
-# While databases are on the waitlist, it is looked at after the destination's wait, but within these bounds.
+# While the waitlist is not empty, it is checked when the destination's wait ends, but within these bounds.
 _SOONEST_CALL_S, _LATEST_CALL_S = 0.25, 1.0
 
 
 class Backlogs:
     """The databases that have more due jobs for one destination.
 
-    `wake` asks one that is awake for a claim, and `call` one of the waitlist, which may be asleep.
+    `wake` makes a database that is awake claim. `call` does that for a database on the waitlist, and wakes it if it
+    sleeps.
     """
 
     def __init__(self, queue: DestinationQueue, *, wake: Callable[[str], None], call: Callable[[str], None]) -> None:
@@ -38,17 +39,17 @@ class Backlogs:
         return self.quick if database in self.quick else self.slow if database in self.slow else None
 
     def leave(self, database: str) -> None:
-        """Takes a database out of the lines of those that are awake."""
+        """Removes a database from both lines, and from those with due retries. It stays on the waitlist."""
         self.quick.leave(database)
         self.slow.leave(database)
         self.retries.pop(database, None)
 
     def publish(self) -> None:
-        """Makes the queue ask for a claim when a slot is free."""
+        """Tells the queue whether any database has a backlog. If so, the queue asks for a claim when a slot is free."""
         self.queue.expect(backlog=bool(self.quick or self.slow), retry_backlog=bool(self.retries))
 
     def bars(self, database: str, now_s: float) -> bool:
-        """Whether a database may not claim because of its failures. A suspect has one job at a time."""
+        """Whether a database may not claim because its jobs have failed. A suspect may have only one job at a time."""
         queue = self.queue
         if database not in queue.blame.failed:
             return False
@@ -57,7 +58,7 @@ class Backlogs:
         return self.waitlist.bars(database, now_s, self._rivals(now_s))
 
     def holds_back(self, database: str, now_s: float, *, retry: bool) -> bool:
-        """Whether a database should wait for a call, and not stay awake for this destination."""
+        """Whether this destination cannot take a database's job soon, so that the database should not stay awake."""
         return (
             self.queue.holds_back(now_s, retry=retry)
             or self.waitlist.has_probe_for_other(database, now_s)
@@ -65,7 +66,7 @@ class Backlogs:
         )
 
     def call(self) -> None:
-        """Calls the databases of the waitlist whose turn has come, and goes on doing so while any waits."""
+        """Wakes the databases on the waitlist whose turn has come, and repeats that until the waitlist is empty."""
         now_s = time.monotonic()
         if not self.queue.account.waits:
             for database in self.waitlist.call(now_s, self._rivals(now_s)):
@@ -73,14 +74,14 @@ class Backlogs:
         self.call_later()
 
     def call_later(self) -> None:
-        """The same, but not at once."""
+        """Sets a timer for `call`, unless one is set or the waitlist is empty."""
         if self.waitlist.line and self._call_timer is None:
             wait_s = _LATEST_CALL_S if self.queue.account.waits else self.queue.flow.wait_s(time.monotonic())
             wait_s = min(max(wait_s, _SOONEST_CALL_S), _LATEST_CALL_S)
             self._call_timer = asyncio.get_running_loop().call_later(wait_s, self._on_call_timer)
 
     def close(self) -> None:
-        """Calls no more, since the destination was removed."""
+        """Cancels the timer for `call`, because the destination was removed."""
         if self._call_timer is not None:
             self._call_timer.cancel()
 

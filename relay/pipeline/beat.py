@@ -25,7 +25,7 @@ _TOLERANCE_S = 1.0
 
 
 class Beat:
-    """One statement every 5 s. It also refreshes the idle flag while this replica is `idle`.
+    """The loop "beat": it updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
 
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
@@ -100,7 +100,7 @@ class Beat:
         reported.until_s = began_s
 
     async def leave_breakers(self) -> None:
-        """Tells later runs which destinations fail or have asked for a wait, after the last beat."""
+        """Stores the open breakers and Retry-After waits in the database for later runs, after the last beat."""
         if breakers := {name: each for name, each in (await self._state()).items() if "breaker" in each}:
             await self._fleet.leave_state(breakers)
 

@@ -32,11 +32,11 @@ class Stages(NamedTuple):
 
     #: Makes one attempt.
     deliver: Deliver
-    #: Takes the outcome of a job.
+    #: Queues the outcome of a job, to be written to the database.
     settle: Callable[[Settlement], None]
     #: Returns how long a job's lease still lasts.
     remaining_s: Callable[[Job], float]
-    #: Takes a job that a later one may supersede, and returns it through `Dispatcher.on_seen`.
+    #: Checks whether a later job supersedes this one, and hands the job back through `Dispatcher.on_seen`.
     look_ahead: Callable[[Job, Destination], None]
 
 
@@ -120,7 +120,7 @@ class Dispatcher:
         return capacity
 
     def will_wake(self, name: str) -> bool:
-        """Whether a destination without capacity gets none until `wake` is called for it, which is sure to happen."""
+        """Whether a destination without capacity need not be polled, because `wake` is called once it has some."""
         queue = self._queues[name]
         if queue.account.waits or (queue.has_timer and queue.flow.wait_s(time.monotonic()) > 0):
             return True
@@ -209,10 +209,11 @@ class Dispatcher:
             put(job)
 
     def _must_not_wait(self, queue: DestinationQueue, job: Job) -> bool:
-        """Whether a job is sent without a look for newer versions, because otherwise none might ever be.
+        """Whether to send a job without checking for newer versions, because otherwise none might ever be sent.
 
-        Only a superseded job chains beyond the limit, so its producer is faster than these looks. And a destination
-        that fails would lose its slot to those in line during each look, and so never get to its probe.
+        There are two cases. Only superseded jobs chain beyond CHAIN_LIMIT, so the producer is then faster than the
+        checks. And a failing destination would lose its slot to a waiting one during each check, and never send its
+        probe.
         """
         return job.chained > CHAIN_LIMIT or (queue.account.fails and self._slots.rule.waiting > 0)
 
@@ -240,7 +241,7 @@ class Dispatcher:
         Their jobs are released uncharged, and are due a whole `deadline_s` later. Returns how many they are.
         """
         until_s = time.monotonic() + timeout_s
-        # A task that goes on with the job of another database does not end.
+        # A task may continue with another database's job instead of ending, so this polls.
         while (tasks := self._tasks_of(database)) and (left_s := until_s - time.monotonic()) > 0:
             await asyncio.wait(tasks, timeout=min(left_s, _DRAIN_POLL_S))
         await asyncio.sleep(0)  # see `cut_off`
@@ -256,7 +257,7 @@ class Dispatcher:
         asyncio.get_running_loop().call_soon(self._cancel_tasks, database)
 
     def detach(self, database: str) -> None:
-        """Lets go of a database's stages, after `drain`."""
+        """Removes a database's stages from the dispatcher, after `drain`."""
         del self.stages[database]
         self._stopped.discard(database)
         for name, queue in self._queues.items():
@@ -265,13 +266,13 @@ class Dispatcher:
                 self.reconsider(name)
 
     def withdraw(self) -> None:
-        """Keeps only the slots of open requests, since the dispatcher's owner has stopped."""
+        """Gives back all slots but those of open requests, and cancels the timers, after the owner has stopped."""
         self._slots.forget(self._queues.values())
         for queue in self._queues.values():
             queue.cancel_timer()
 
     def close(self) -> None:
-        """Leaves nothing in what the dispatchers share, after `drain`."""
+        """Removes this dispatcher from the slots that all dispatchers share, after `drain`."""
         self.withdraw()
         del self._slots.on_admitted[self._owner]
 

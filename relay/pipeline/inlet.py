@@ -25,10 +25,10 @@ _NOTHING = Capacity(0, 0)
 
 
 class Inlet:
-    """The part of the junction that belongs to a database while it is awake. `wake` asks it for a claim."""
+    """One database's access to the shared dispatcher, while it is awake. `wake` makes the database claim."""
 
     def __init__(self, junction: Junction, database: str, stages: Stages, *, wake: Callable[[str], None]) -> None:
-        #: When it last got a job that no destination holds back, on the monotonic clock.
+        #: When the database last claimed a job that no destination holds back, on the monotonic clock.
         self.advanced_s = -math.inf
         self._junction = junction
         self._dispatcher = junction.dispatcher
@@ -139,7 +139,10 @@ class Inlet:
             backlogs.call()
 
     def will_wake(self, name: str) -> bool:
-        """See `Dispatcher.will_wake`. A database on the waitlist asks again, since a look may take it off."""
+        """Whether the database need not poll for this destination; see `Dispatcher.will_wake`.
+
+        A database on the waitlist has to poll, since a visit may remove it from that list.
+        """
         return self._database not in self._junction.backlogs(name).waitlist.line and self._dispatcher.will_wake(name)
 
     def bytes_held(self, name: str) -> int:
@@ -147,7 +150,7 @@ class Inlet:
         return self._dispatcher.bytes_held(name)
 
     def bytes_left(self) -> int:
-        """See `Dispatcher.bytes_left`."""
+        """The payload bytes that may still be claimed for all destinations together."""
         return self._dispatcher.bytes_left()
 
     def stop(self) -> None:

@@ -1,6 +1,6 @@
-"""Joins the claims of all databases in one dispatcher, so that a receiver does not notice how many there are.
+"""Gives all databases one dispatcher, so that a destination's limits apply to all of them together.
 
-It has all that a replica knows of the configured destinations, which therefore outlasts the sleep of any database.
+The state of the configured destinations, such as their breakers, is kept here. So it outlasts any database's sleep.
 """
 
 import asyncio
@@ -32,9 +32,10 @@ class Junction:
         self.dispatcher = Dispatcher(
             destinations, group=group, wake=self._on_capacity, slots=slots, payloads=payloads, rng=rng
         )
-        #: For each database in the list, until `forget`: what to do if a destination calls it while it sleeps.
+        #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
+        #: jobs.
         self.on_call: dict[str, Callable[[], None]] = {}
-        # For each database that claims: what asks it for a claim.
+        # For each database that is awake: the callback that makes it claim for a destination.
         self._wakes: dict[str, Callable[[str], None]] = {}
         self._backlogs: dict[str, Backlogs] = {}
         destinations.watch(self._on_replaced)
@@ -52,11 +53,11 @@ class Junction:
     # A database that is awake
 
     def attach(self, database: str, stages: Stages, wake: Callable[[str], None]) -> None:
-        """Takes the jobs of a database from now on, until `stop`."""
+        """Lets the dispatcher accept the jobs of a database, until `stop`."""
         self.dispatcher.stages[database], self._wakes[database] = stages, wake
 
     def leave_turns(self, database: str, backlogs: Backlogs) -> None:
-        """Passes a database's turn at one destination on."""
+        """Removes a database from a destination's lines. If it had the turn, the next database gets it."""
         had_turn = backlogs.quick.has_turn(database) or backlogs.slow.has_turn(database)
         backlogs.leave(database)
         backlogs.publish()
@@ -64,7 +65,7 @@ class Junction:
             backlogs.invite()
 
     def stop(self, database: str) -> None:
-        """Passes the turns of a database on, since it claims no more; see `Dispatcher.stop`."""
+        """Removes a database from the lines of all destinations, and releases its waiting jobs."""
         if self._wakes.pop(database, None) is not None:
             for each in self._backlogs.values():
                 self.leave_turns(database, each)
@@ -77,9 +78,10 @@ class Junction:
     # A database that may sleep
 
     def held(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
-        """The destinations that would hold back a first attempt, or a retry, of a database.
+        """Returns the destinations that cannot start a first attempt of this database soon, or with `retry` a retry.
 
-        While it is `waking`, those that have called it do not. Otherwise one that is awake could take its every turn.
+        While the database is `waking`, the destinations that have woken it are left out. Otherwise a database that is
+        already awake could take each of its turns.
         """
         now_s = time.monotonic()
         return [
@@ -89,7 +91,10 @@ class Junction:
         ]
 
     def line_up(self, database: str, held: Mapping[str, bool]) -> None:
-        """Puts a database on the waitlists of these destinations and of no others; True is for only retries."""
+        """Puts a database on the waitlists of the destinations in `held`, and removes it from all others.
+
+        A value of True means that the database has only retries for that destination.
+        """
         for name, each in self._backlogs.items():
             if name in held:
                 each.waitlist.join(database, retries=held[name])
@@ -104,12 +109,15 @@ class Junction:
             self.dispatcher.reconsider(name)
 
     def expects_call(self) -> bool:
-        """Whether any destination is going to call a database; see `Waitlist.expects_call`."""
+        """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_call`."""
         now_s = time.monotonic()
         return any(each.waitlist.expects_call(now_s) for each in self._backlogs.values())
 
     def recall(self, database: str, outages: Iterable[Outage]) -> None:
-        """Takes what a database knows of failing destinations. Each begins with a probe, after its Retry-After."""
+        """Restores the outages that earlier runs have recorded in a database.
+
+        Each such destination waits for the rest of its Retry-After, and then begins with a single probe.
+        """
         now_s, queues = time.monotonic(), self.dispatcher.queues
         for name, failed_here, wait_s, age_s in outages:
             if name not in queues:
@@ -120,7 +128,7 @@ class Junction:
             flow.hold(now_s, wait_s or 0.0, since_s=now_s - (age_s or 0.0))
             if failed_here:
                 queues[name].blame.failed.add(database)
-            # `held` knows only the destinations that have their lines.
+            # `held` reports only destinations that have `Backlogs`, so this creates them.
             self.backlogs(name)
             self.dispatcher.reconsider(name)
 

@@ -78,7 +78,7 @@ class DestinationQueue:
         self._finished_per_s = 0.0
 
     def configure(self, destination: Destination) -> None:
-        """Takes other settings of the same destination; the state of its flow control stays."""
+        """Applies new settings of the destination. The state of its flow control stays."""
         old, self.destination = self.destination, destination
         if (old.rate_per_s_total is None) != (destination.rate_per_s_total is None):
             self._limit_share()
@@ -86,7 +86,10 @@ class DestinationQueue:
         self._follow_probing()
 
     def _follow_probing(self) -> None:
-        """An endpoint is loaded only if its row allows a request, so a wait that is left in memory ends."""
+        """Ends an endpoint's wait in memory, and allows only a probe if its row says so.
+
+        An endpoint is loaded only if its row allows a request, so any earlier wait is over.
+        """
         if self.destination.tenancy is None:
             return
         self.flow.end_wait(time.monotonic())
@@ -135,7 +138,7 @@ class DestinationQueue:
         self._put_s = time.monotonic()
 
     def put_ahead(self, job: Job) -> None:
-        """Adds a job as far in front as leaves every second place to the others."""
+        """Inserts a job near the front. Jobs inserted this way alternate with those that were already waiting."""
         self._ahead = min(self._ahead, len(self.waiting))
         self.waiting.insert(self._ahead, job)
         self.waiting_retries += job.is_retry
@@ -161,7 +164,7 @@ class DestinationQueue:
         return jobs
 
     def pop_of(self, database: str) -> list[Job]:
-        """The same for the jobs of one database."""
+        """Removes and returns the waiting and undecided jobs of one database."""
         jobs = [job for job in (*self.waiting, *self.undecided.values()) if job.database == database]
         if jobs:
             self.waiting = deque(job for job in self.waiting if job.database != database)
@@ -184,7 +187,7 @@ class DestinationQueue:
         self.blame.forget(database)
 
     def resume(self, at_s: float, now_s: float) -> bool:
-        """See `FlowControl.resume`."""
+        """Ends the waits that began before an operator's resume at `at_s`. Returns whether there was one."""
         ended = [each.resume(at_s, now_s) for each in (self.flow, *self.blame.breakers.values())]
         return any(ended)
 
@@ -197,7 +200,7 @@ class DestinationQueue:
         """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
         if now_s - self._put_s < _STALE_S or len(self.waiting) <= self.destination.max_in_flight:
             return None
-        # Unlike `pop`, this uses up no place. Otherwise the job that was passed could be passed again at each claim.
+        # Unlike `pop`, this leaves `_ahead` as it is. Otherwise the same job could be overtaken at each claim.
         job = self.waiting.pop()
         self.waiting_retries -= job.is_retry
         return job
@@ -235,7 +238,7 @@ class DestinationQueue:
         return Capacity(max(0, jobs), max(0, min(jobs, self._retry_room(now_s, prefetch))))
 
     def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
-        """How many jobs may be claimed for `put_ahead`: as many again as are claimed ahead, or the `usual` number."""
+        """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
         prefetch = self._prefetch(now_s)
         jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
         return Capacity(jobs, max(usual.retries, min(jobs, self._retry_room(now_s, prefetch))))
@@ -257,7 +260,7 @@ class DestinationQueue:
         return self.room(now_s) > self._prefetch(now_s) // 2
 
     def expect(self, *, backlog: bool, retry_backlog: bool) -> None:
-        """Says whether more jobs are due in any database, and lets `ask_for_claim` ask again."""
+        """Records whether any database has more due jobs, and lets `ask_for_claim` ask again."""
         self.backlog, self.retry_backlog, self._claim_asked = backlog, retry_backlog, False
 
     def has_spare_slot(self, now_s: float) -> bool:
@@ -313,7 +316,8 @@ class DestinationQueue:
         elif result.settlement.status == "done":
             self._delivered_s[job.database] = now_s
         if (tenancy := self.destination.tenancy) is not None:
-            # The row ignores the answer to a former version, so no retry or change would end a wait for it.
+            # The attempt went to an earlier version of the endpoint. Its row ignores that answer, so no retry or change
+            # would end a wait that the answer has caused.
             if (health := result.settlement.health) is not None and health.version != tenancy.version:
                 self.flow.end_wait(now_s)
             return  # a customer's outage is nothing for the operator's log

@@ -70,7 +70,7 @@ class Settler:
         self._lingering, self._lingering_until_s = [], math.inf
 
     def put_unread(self, locked_by: str) -> None:
-        """Releases the jobs of a statement whose result was not read; after a moment, since it may still commit."""
+        """Releases the jobs of a claim whose result could not be read. It waits first, as the claim may commit."""
         self._unread.append((time.monotonic() + _RETRY_S, locked_by))
 
     @property

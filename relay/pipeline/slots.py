@@ -21,9 +21,9 @@ class SharedSlots:
     """
 
     def __init__(self, rule: FairSlots) -> None:
-        #: The rule. Other threads may read its counts.
+        #: Decides who gets a slot. Other threads may read its counts.
         self.rule = rule
-        #: For each `Account.database`: what gets the name of a destination that waited in line and now holds a slot.
+        #: For each `Account.database`: the callback for a destination that waited in line and now holds a slot.
         self.on_admitted: dict[str, Callable[[str], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         # The queues that may hold spare slots, and since when; the oldest first.
@@ -81,7 +81,7 @@ class SharedSlots:
             self._admit(now_s)
 
     def forget(self, queues: Iterable[DestinationQueue]) -> None:
-        """Leaves destinations that are no longer served only the slots of their open requests."""
+        """Takes back the slots of destinations that are no longer served, except those of their open requests."""
         for queue in queues:
             self.rule.forget(queue.account)
             self.rule.give_back(queue.account, queue.spare_slots)

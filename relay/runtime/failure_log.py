@@ -25,7 +25,8 @@ class _Outage:
     attempts: int = 0
     logged_s: float | None = None
     timer: asyncio.TimerHandle | None = None
-    #: Only a delivery of one of these ends it, since a receiver may refuse the jobs of a single database.
+    #: The databases whose jobs have failed. Only a delivery from one of them ends the outage, since a receiver may
+    #: refuse the jobs of a single database.
     databases: set[str] = field(default_factory=set)
     # Of the last attempt.
     job: int = 0
@@ -45,7 +46,7 @@ class FailureLog:
         self._endpoints: set[tuple[str, str]] = set()
 
     def ended(self, settlement: Settlement) -> None:
-        """Takes the outcome of a job."""
+        """Records the outcome of an attempt, which may begin or end an outage of its destination."""
         name, database = settlement.job.destination, settlement.job.database
         if settlement.failure is not None:
             self._failed(settlement.job, settlement.failure)
@@ -105,7 +106,7 @@ class FailureLog:
             event(logging.INFO, "destination_recovered", destination=name, attempts=outage.attempts, for_s=for_s)
 
     def _log_endpoints(self) -> None:
-        """A customer's outage is nothing for the operator to repair, so all of them share a line."""
+        """Logs one line for the failed attempts of all endpoints, since the operator need not repair them."""
         attempts, endpoints = self._of_endpoints.attempts, len(self._endpoints)
         event(logging.INFO, "endpoint_attempts_failed", database="", attempts=attempts, endpoints=endpoints)
         self._of_endpoints.attempts, self._endpoints = 0, set()

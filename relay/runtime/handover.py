@@ -27,9 +27,9 @@ class Handover:
         self._warned_s = -math.inf
 
     def pass_on(self, name: str) -> None:
-        """Has a replica look at a database; a single one has the name "". Returns at once.
+        """Sends a wake request for a database in the background. A single database has the name "".
 
-        A request always begins after the call. Calls for the same name merge until it has.
+        The request always begins after the call. Further calls for the same name add no request until it has begun.
         """
         if self._client is None or name in self._waiting:
             return
@@ -61,7 +61,7 @@ class Handover:
                 self._warn(name, unwoken.why)
 
     def _warn(self, name: str, why: str) -> None:
-        """One cause usually fails the requests for all databases."""
+        """Logs a failed wake request, at most once a minute: one cause usually fails the requests for all databases."""
         if time.monotonic() - self._warned_s >= _WARN_EVERY_S:
             self._warned_s = time.monotonic()
             event(logging.WARNING, "wake_failed", database=name, why=why)

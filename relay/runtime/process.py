@@ -42,19 +42,20 @@ class Process:
     ) -> None:
         #: Whether it is one of a series of runs, each of which ends when its databases sleep.
         self.until_idle = until_idle
-        #: A run sets it when its databases have said which destinations fail. None of them wakes before that.
+        #: With `--until-idle`, set once the databases have reported their failing destinations. No database wakes
+        #: before that.
         self.outages_known = asyncio.Event()
         #: Names the replica in leases; unique to this process.
         self.locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
         #: Names its connections to PostgreSQL.
         self.connection_name = f"relay {self.locked_by[-_NAME_BYTES:]}"
-        #: A reload replaces them, so a part copies only values of the sections that need a restart.
+        #: A reload replaces the settings. So other objects may copy only values of the sections that need a restart.
         self.settings = settings
         #: The databases that the settings name and list.
         self.directory = Directory(lambda: self.settings)
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
-        #: What is wrong with this replica itself. It tells each database.
+        #: What is wrong with this replica itself. The replica writes these findings to each database.
         self.findings = OwnFindings()
         self.failure_log = FailureLog()
         self.senders = senders
@@ -64,7 +65,7 @@ class Process:
         #: The section `endpoints` with its keys; None if it is absent.
         self.endpoint_policy = settings.resolved_endpoints()
         self.rng = random.Random()
-        #: How late this replica comes for its regular visits, if databases sleep.
+        #: A random number from 0 to 1 that shifts this replica's regular visits, if databases sleep.
         self.visit_lag = self.rng.random()
         #: Owns the task of every loop and of every delivery.
         self.group = asyncio.TaskGroup()

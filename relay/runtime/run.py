@@ -118,7 +118,10 @@ def _portal(replica: Replica) -> contextlib.AbstractAsyncContextManager[None]:
 
 
 def _on_signal(replica: Replica) -> Callable[[signal.Signals], None]:
-    """Only a second signal cuts off requests, even if a run is already stopping by itself."""
+    """Returns the signal handler. The first signal stops the replica, and the second cuts off open requests.
+
+    That also holds if a run is already stopping by itself.
+    """
     was_signalled = False
 
     def stop(number: signal.Signals) -> None:

@@ -31,7 +31,7 @@ class Senders:
 
     @contextlib.asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
-        """Closes the connections when the context ends."""
+        """A context that opens the senders, and closes their connections at its end."""
         async with self.configured, self.endpoints or contextlib.nullcontext():
             yield
 
@@ -59,7 +59,7 @@ class Senders:
 
 
 def _log_proxy(fault: ProxyFault | None) -> None:
-    """The proxy belongs to the process, whichever database was the first to notice."""
+    """Logs that the proxy is down or back. The event names no database, because all of them share the proxy."""
     if fault is None:
         event(logging.INFO, "proxy_back", database=None)
     else:

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 def sources(process: Process, databases: ServedDatabases, *, several: bool, outdated: Callable[[], bool]) -> Sources:
-    """Returns the sources of a replica. Only `several` databases have those of their list."""
+    """Returns the functions that read a replica's metrics. The list's metrics exist only with `several` databases."""
     known: dict[ServedDatabase, OutboxSources] = {}
 
     def rests() -> Mapping[str, Rest]:
@@ -44,7 +44,7 @@ def sources(process: Process, databases: ServedDatabases, *, several: bool, outd
 
 
 def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> OutboxSources:
-    """Returns sources that outlast the outboxes."""
+    """Returns the functions that read one database's metrics, whether it is awake or asleep."""
 
     def awake(read: Callable[[Outbox], T], otherwise: T) -> Callable[[], T]:
         return lambda: read(outbox) if (outbox := served.outbox) else otherwise
@@ -56,13 +56,14 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
         return min(served.looked_age_s, time.monotonic() - served.joined_s)
 
     def sample_age_s() -> float:
-        """The sample of a sleeping database is current until a visit is late."""
+        """The age of the sample. While the database sleeps, it is 0 until a visit is overdue."""
         return max(overdue_s(), outbox.maintenance.sampler.age_s if (outbox := served.outbox) else 0.0)
 
     def behind_s() -> list[tuple[str, float]]:
         if outbox := served.outbox:
             return _behind_s(outbox.loops)
-        # RelayDatabaseUnread does not know a single database that never sleeps, so RelayNoProgress has to.
+        # The alert RelayDatabaseUnread does not cover a single database that never sleeps. So its scout is reported as
+        # late, which fires RelayNoProgress.
         return [] if several or served.section.sleeps else [(LoopName.SCOUT.value, overdue_s())]
 
     return OutboxSources(

@@ -50,7 +50,10 @@ class Summary:
 
 
 def for_one_run(settings: Settings) -> Settings:
-    """Returns the settings of a run. It opens no port, since another run or a replica may have the same ones."""
+    """Returns the settings for `--until-idle`: databases sleep after half a second, and no port is opened.
+
+    Another run or a replica may be using the configured ports.
+    """
     return settings.model_copy(
         update={
             "database": settings.database.model_copy(update={"sleep_after_s": _SLEEP_AFTER_S}),
@@ -126,7 +129,10 @@ class UntilIdle:
 
 
 def _missed(served: ServedDatabase) -> Missed | None:
-    """The jobs of a duplicate are sent under its other name."""
+    """Returns why the run could not serve a database; None if it could.
+
+    A duplicate is not missed, because its jobs are sent under its other name.
+    """
     if (failure := served.failure) is not None:
         return None if failure[0] == "duplicate" else Missed(served.name, *failure)
     return None if served.was_visited else Missed(served.name, "unreachable", "no answer within the time limit")

@@ -17,7 +17,7 @@ from relay.web import health, metrics, server, wake
 
 @contextlib.asynccontextmanager
 async def served(replica: Replica, series: Series) -> AsyncIterator[None]:
-    """Serves all of them on `web.port` while the context is open."""
+    """Serves the probes, the metrics, the wake request and the dashboard on `web.port` while the context is open."""
     database, web = replica.process.settings.database, replica.process.settings.web
     # A step may run a few statements, but at most one of them takes as long as a statement may.
     stall_s = 2 * database.statement_timeout_s + database.connect_timeout_s

@@ -56,13 +56,13 @@ class Databases:
             yield from (((database, *labels), value) for labels, value in counters.get(each.name, {}).items())
 
     def distributions(self, each: Distribution) -> Iterator[tuple[_Labels, Buckets]]:
-        """Yields the values of a histogram likewise."""
+        """Yields the values of a histogram. Those with the same labels are yet to be combined."""
         for _, outbox in self._served():
             yield from each.values(outbox.tally)
         yield from self._observed[each.name].items()
 
     def _served(self, *, awake_only: bool = False) -> list[tuple[str, OutboxSources]]:
-        """Returns each outbox after its label."""
+        """Returns the label and the sources of each database that is served."""
         left_out = {name for name, rest in self._rests().items() if rest.asleep} if awake_only else ()
         return [
             (self._labels[name], outbox)
@@ -71,7 +71,7 @@ class Databases:
         ]
 
     def _current(self) -> Mapping[str, OutboxSources | None]:
-        """Returns all databases, each of which then has a label."""
+        """Returns the sources of all databases, after giving each new database a label."""
         current = self._outboxes()
         if current != self._seen:
             self._follow(current)

@@ -102,7 +102,11 @@ def _sampled(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Ins
 
 
 def _passing(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
-    """What ends without a change of jobs wakes no database, so its last sample would keep an alert firing."""
+    """Returns a sampled gauge that has no value while its database sleeps.
+
+    Its cause can end without a change of jobs, which wakes no database. The last sample would then keep an alert
+    firing.
+    """
     return replace(_sampled(name, unit, labels, meaning), awake_only=True)
 
 
@@ -120,7 +124,11 @@ def _in_sample(outbox: OutboxSources, name: str, labels: tuple[str, ...]) -> dic
 
 
 def _age_unless_paused(outbox: OutboxSources) -> Values:
-    """The alert ignores the backlog of a paused destination, but cannot tell which of the other databases have one."""
+    """Returns the age of each backlog, with 0 for a paused destination.
+
+    The alert ignores the backlog of a paused destination. For databases that share a label, it cannot tell which of
+    them has paused it.
+    """
     paused = _in_sample(outbox, "relay.destination.paused", _DESTINATION)
     ages_s = _in_sample(outbox, "relay.backlog.age", _DESTINATION)
     return [(labels, 0.0 if paused.get(labels) else age_s) for labels, age_s in ages_s.items()]

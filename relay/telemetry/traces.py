@@ -195,7 +195,7 @@ def _producer(job: Job | Discarded) -> SpanContext | None:
 
 
 def _span_name(operation: str, destination: str) -> str:
-    """Backends group spans by their name, so it does not tell endpoints apart."""
+    """Returns a span's name. All endpoints share one, because backends group spans by their name."""
     return f"{operation} {'endpoint' if is_endpoint(destination) else destination}"
 
 

@@ -47,7 +47,7 @@ def _outbox(outbox_dsn: str, outbox_destinations: Destinations, outbox_endpoints
 
 @pytest.fixture
 def _outbox_turn(outbox_dsn: str) -> Iterator[None]:
-    """Nothing tells the jobs of two test processes apart, so processes that share a database take turns."""
+    """Waits until no other test process uses this database, since nothing tells their jobs apart."""
     with _explained(), turn(libpq_dsn(outbox_dsn)):
         yield
 

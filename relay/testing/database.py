@@ -38,7 +38,7 @@ class Job(NamedTuple):
 
 
 def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
-    """Returns the settings of each destination, with its topics among them."""
+    """Returns each destination as a mapping of settings. A plain list of topics becomes `{"topics": [...]}`."""
     return {
         name: {"topics": [], **each} if isinstance(each, Mapping) else {"topics": list(each)}
         for name, each in destinations.items()
@@ -109,7 +109,7 @@ class Jobs:
         return str(name)
 
     def owns(self, job_id: int | None, key: str | None) -> bool:
-        """Whether this job is one of them."""
+        """Whether this job was committed after `begin`, and so belongs to the test."""
         if (job_id, key) not in self._owned:
             # The job of a request is running, unless the replica has given it up, and so are those of the next ones.
             for each_id, each_key, for_endpoint in self._run("running"):
@@ -119,11 +119,11 @@ class Jobs:
         return (job_id, key) in self._owned or self._run("owns", id=job_id, key=key) == [(True,)]
 
     def read(self, *, discarded: str | None = None) -> list[Job]:
-        """Returns them in the order of their ids; with `discarded`, those of that topic that a rule has discarded."""
+        """Returns the test's jobs by id; with `discarded`, those of that topic that a rule has discarded."""
         return [Job(*row) for row in self._run("jobs", discarded=discarded)]
 
     def unfinished(self, from_id: int, tenant: str | None) -> int | None:
-        """Returns the id of one that is neither delivered nor discarded; with a `tenant`, of one for its endpoints.
+        """Returns the id of a job that is neither delivered nor discarded; with `tenant`, one of its endpoints'.
 
         The search begins at `from_id`, so a caller that passes the last result does not read the finished jobs again.
         """
@@ -139,7 +139,7 @@ class Jobs:
         self._run("route")
 
     def delete_undelivered(self) -> None:
-        """Deletes those that are not delivered, and the endpoints that were added, unless the schema is gone."""
+        """Deletes the test's undelivered jobs and the endpoints that it added, unless the schema is gone."""
         with contextlib.suppress(errors.UndefinedTable):
             self._run("delete")
             if self._endpoints:

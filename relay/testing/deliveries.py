@@ -7,7 +7,10 @@ from relay.testing.endpoints import PATH, path_of
 
 
 class Deliveries:
-    """Keeps them by topic and by tenant, so that no method reads all of them. One thread at a time may use it."""
+    """Keeps the requests by topic and by tenant, so that no method reads all of them.
+
+    One thread at a time may use it.
+    """
 
     def __init__(self) -> None:
         # The requests to destinations that `take` has not returned, by their place in the order of arrival.
@@ -29,7 +32,7 @@ class Deliveries:
             self._places[received.topic].append(self._count)
 
     def take(self, topic: str) -> Received | None:
-        """Removes and returns the first one with this topic that a destination has answered 2xx."""
+        """Removes and returns the first request with this topic that a destination has answered 2xx."""
         places = self._places[topic]
         return self._left.pop(places.popleft()) if places else None
 
@@ -38,7 +41,7 @@ class Deliveries:
         return [str(each.topic) for each in self._left.values()]
 
     def of_tenant(self, tenant: str) -> list[Received]:
-        """Returns those that the tenant's endpoints have answered 2xx."""
+        """Returns the requests that the tenant's endpoints have answered 2xx."""
         return list(self._of_tenants[_tenant_in(path_of(tenant))])
 
 

@@ -5,9 +5,9 @@ import shlex
 from collections.abc import Sequence
 
 _COMMAND = re.compile(r"`relay ([a-z][^`]*)`")
-# These open no database, or help to find the right one.
+# The commands that get no --database: they open no database, or help to find the right one.
 _AS_WRITTEN = re.compile(r"(run|portal|status|endpoint -h|migrate --sql|endpoint list)$")
-# These bring all databases to the same state, which whoever works on all of them wants.
+# The commands that bring databases to one state. Advice from a command on all databases leaves them without --database.
 _ON_ALL = re.compile(r"(sync|pause|resume|endpoint rekey)\b")
 _ALSO_ON_ALL = re.compile(r"(migrate|check|job list|dead list|endpoint list)\b")
 
@@ -26,7 +26,7 @@ def on_database(sentence: str, name: str, *, among_all: bool = False) -> str:
 
 
 def on_databases(sentence: str, names: Sequence[str]) -> str:
-    """The same for a sentence that a command on all databases says about these."""
+    """Like `on_database`, for a sentence that a command on all databases prints about those in `names`."""
     if len(names) == 1:
         return on_database(sentence, names[0], among_all=True)
     return _extended(sentence, "NAME", [_ON_ALL, _ALSO_ON_ALL])

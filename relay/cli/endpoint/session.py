@@ -40,7 +40,7 @@ secret_option = click.option(
 
 
 def policy_of(settings: Settings, *, needs_keys: bool = True) -> EndpointPolicy:
-    """Raises ConfigError without the section `endpoints`, or without its keys if it needs them."""
+    """Returns the section `endpoints`. Raises ConfigError if it is missing, or with `needs_keys` if its keys are."""
     policy = settings.resolved_endpoints() if needs_keys else settings.endpoints_for_reading()
     if policy is None:
         raise ConfigError("endpoints: this section is missing; docs/produce/endpoints.md shows how to add it")
@@ -51,7 +51,7 @@ def policy_of(settings: Settings, *, needs_keys: bool = True) -> EndpointPolicy:
 async def opened(
     context: click.Context, *, changes: bool, needs_keys: bool = True
 ) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
-    """Opens the database. Raises like `policy_of`."""
+    """Opens the database, and yields it with the section `endpoints`. Raises ConfigError as `policy_of` does."""
     settings = await one_database(context)
     policy = policy_of(settings, needs_keys=needs_keys)
     async with open_database(settings, changes=changes) as database:

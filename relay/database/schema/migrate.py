@@ -134,7 +134,10 @@ async def _create_schema(
 
 
 async def _repair(worker: AsyncConnection, tell: Callable[[str], None], *, add_roles: bool) -> None:
-    """Does nothing to another version's schema, whose objects and grants are not known."""
+    """Repairs the owners, grants and trigger mode that a restore can have lost.
+
+    It leaves another version's schema alone, because its objects and grants are not known.
+    """
     comparison, applied = await _compare(worker, migrations())
     if comparison.verdict != "same":
         return
@@ -148,7 +151,10 @@ async def _repair(worker: AsyncConnection, tell: Callable[[str], None], *, add_r
 async def _prepare_roles(
     worker: AsyncConnection, found: Preflight, tell: Callable[[str], None], *, wanted: bool, endpoints: bool
 ) -> None:
-    """A database that was restored to another server may lack them too."""
+    """Creates the missing roles, which a database that was restored to another server may lack too.
+
+    On Citus, it also confines the migration to this node.
+    """
     if found.is_citus:
         more = ["outbox_endpoints"] if endpoints and found.may_create_roles else []
         await confine_to_node(worker, [*found.missing_roles, *more] if wanted else [])

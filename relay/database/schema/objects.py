@@ -17,12 +17,12 @@ _OF_RUNNER = frozenset(Object("relation", name) for name in ("migration", "migra
 
 
 def objects_at(version: int) -> frozenset[Object]:
-    """Returns those that exist after this migration. It leaves out the parts that a table had from its beginning."""
+    """Returns the objects that exist after this migration, without the parts that a table was created with."""
     return _OF_RUNNER | {each for each, since, until in _lives() if since <= version and not 0 < until <= version}
 
 
 def created_by(version: int) -> frozenset[Object]:
-    """Returns those that this migration creates."""
+    """Returns the objects that this migration creates."""
     return frozenset(each for each, since, _ in _lives() if since == version)
 
 

@@ -58,7 +58,10 @@ def goes_without_roles(found: Preflight, *, roles: bool | None) -> bool:
 
 
 async def name_direct_grants(connection: AsyncConnection, version: int, tell: Callable[[str], None]) -> None:
-    """Tells whose own grants no role of theirs covers. Copying them to new tables would widen them by a guess."""
+    """Prints the GRANT of a role for each user that has only grants on single tables.
+
+    It does not copy those grants to new tables, because that would widen them by a guess.
+    """
     tables = [each.name for each in objects_at(version) if each.kind == "relation"]
     for name, role, grantee in await (await connection.execute(SQL["direct_grants"], {"tables": tables})).fetchall():
         tell(f"{name} has grants of its own, which do not cover what a migration adds: GRANT {role} TO {grantee};")

@@ -36,7 +36,7 @@ class Seen(NamedTuple):
 
 
 class Discards:
-    """`on_discarded` gets the jobs of each committed transaction."""
+    """Discards waiting jobs by the rules. `on_discarded` gets the jobs of each committed transaction."""
 
     def __init__(self, database: Database, *, on_discarded: Callable[[Sequence[Discarded]], None]) -> None:
         self._database = database

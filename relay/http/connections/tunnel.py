@@ -40,7 +40,10 @@ class Tunnel(asyncio.Protocol):
 
     @property
     def wants_password(self) -> bool:
-        """tinyproxy says so with 401. Smokescreen's 407, which has no challenge, means a forbidden host."""
+        """Whether the proxy asks for credentials: by 407 with a challenge, or by 401 as tinyproxy does.
+
+        Smokescreen's 407 has no challenge, and means a forbidden host.
+        """
         is_challenge = self.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED and self._has(b"proxy-authenticate")
         return is_challenge or self.status == HTTPStatus.UNAUTHORIZED
 

@@ -60,7 +60,10 @@ def raise_if_no_port(error: OSError, addresses: Sequence[str], port: int) -> Non
 
 
 def _lacks_source(address: str, port: int) -> bool:
-    """Connecting a UDP socket chooses a source address, but sends nothing and needs none of TCP's ports."""
+    """Whether this machine has no source address from which to reach `address`.
+
+    Connecting a UDP socket chooses a source address, but sends nothing and needs none of TCP's ports.
+    """
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect((address, port))
@@ -70,5 +73,8 @@ def _lacks_source(address: str, port: int) -> bool:
 
 
 def _times(error: OSError, number: int) -> int:
-    """If the addresses of a name fail in different ways, aiohappyeyeballs has their numbers only in its text."""
+    """Return how many addresses failed with the errno `number`.
+
+    If the addresses of a name fail in different ways, aiohappyeyeballs has their numbers only in its text.
+    """
     return str(error).count(f"[Errno {number}]") if error.errno is None else int(error.errno == number)

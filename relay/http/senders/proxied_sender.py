@@ -25,14 +25,17 @@ from relay.rules.requests.method_and_path import PLAIN
 _SLOW_S = 1.0
 # For the names of the proxy and of the test URL.
 _OWN_LOOK_UPS = 8
-# These occur before the proxy is asked.
+# The faults that occur before the proxy is asked.
 _BEFORE_PROXY = frozenset({ErrorClass.DNS, ErrorClass.EGRESS})
 
 OnChange = Callable[[ProxyFault | None], None]
 
 
 class ProxiedSender(EndpointSender):
-    """`template` has the settings of all endpoints. `on_change` is called as by `ProxyWatch`."""
+    """Sends to endpoints through the proxy. `template` has the settings of all endpoints.
+
+    `on_change` gets the fault when an outage of the proxy begins, and None when it ends.
+    """
 
     def __init__(self, budget: int, proxy: EndpointProxy, template: Destination, on_change: OnChange) -> None:
         super().__init__(budget)

@@ -73,7 +73,7 @@ class WakeClient:
         return await self._sender.send(destination, self._headers, b"")
 
     def _refused(self, answer: Answer) -> Unwoken:
-        """Quotes nothing of the answer, which may repeat the token."""
+        """Returns why the replica refused the request. It quotes nothing of the answer, which may repeat the token."""
         is_unknown = answer.status == HTTPStatus.NOT_FOUND and answer.body.startswith(UNKNOWN.encode())
         meaning = "the replica has no such database" if is_unknown else _MEANINGS.get(answer.status, "expected 202")
         return Unwoken(f"{self._url} answered {answer.status}: {meaning}", is_unknown)

@@ -46,7 +46,9 @@ class Handshakes:
         return len(self._places)
 
     async def admission(self, place: asyncio.Future[_T | None], wait: Wait) -> _T | None:
-        """Return None when a connection may be opened, or what another party has set as the result of `place` before.
+        """Wait for permission to open a connection, and return None.
+
+        If the caller sets a result on `place` first, such as a connection that has become idle, return that.
 
         Raises ShortageError if the attempt may wait no longer, and UnsentError if the replica stops.
         """

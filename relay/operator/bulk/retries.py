@@ -46,7 +46,7 @@ class Retries(Bulk):
         return report
 
     async def _by_id(self, ids: Sequence[int]) -> list[JobSummary]:
-        """The retry of a job that waits only for a probe is that probe."""
+        """Returns the jobs with these ids. If a job waits only for its endpoint's probe, that is its `retry_at`."""
         jobs = await super()._by_id(ids)
         probes = {row.id: row.probe_at for row in await self._probe_waiters(jobs)}
         return [replace(job, retry_at=probes.get(job.id, job.retry_at)) for job in jobs]

@@ -9,9 +9,9 @@ from relay.model.capture import EVENTS, FAULT_DESTINATION, Capture, CaptureCauti
 from relay.rules.diagnosis import captures as rules
 from relay.text.counts import counted
 
-#: Where the count of faulty jobs ends.
+#: The count of faulty jobs stops at this number.
 FAULTS_COUNTED = 1_000
-# Among how many jobs the omitted rows are counted. No index finds them.
+# Omitted rows are counted among this many of the newest jobs, because no index finds them.
 _NEWEST_JOBS = 10_000
 
 
@@ -39,7 +39,10 @@ def about_faulty_jobs(jobs: int, *, cap: int) -> str:
 
 
 async def list_captures(database: Database) -> CaptureList:
-    """Needs the role outbox_relay or outbox_reader."""
+    """Returns the captures with their subscribers, snapshots and problems.
+
+    Needs the role outbox_relay or outbox_reader.
+    """
     defined = await defined_captures(database)
     [(faulty_jobs,)] = await database.fetch("capture_faults", {"destination": FAULT_DESTINATION, "cap": FAULTS_COUNTED})
     if not defined:
@@ -74,7 +77,7 @@ async def list_captures(database: Database) -> CaptureList:
 
 
 async def defined_captures(database: Database) -> list[Capture]:
-    """Returns what the catalog says, which outbox_producer may read too."""
+    """Returns the captures with the problems that the catalog shows. outbox_producer may read these."""
     captures = await captures_with_faults(database)
     rows = await database.fetch("capture_cautions", {}) if captures else []
     cautions = {row.table: list(rules.cautions(row.table, row.into(CaptureCautions))) for row in rows}

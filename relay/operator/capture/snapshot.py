@@ -71,7 +71,10 @@ class Snapshot:
         return bool(aborted)
 
     async def _outwait_writers(self) -> None:
-        """An uncommitted row is invisible, and its job may have been routed before the receiver subscribed."""
+        """Waits until the open transactions that have written the table have ended.
+
+        An uncommitted row is invisible, and its job may have been routed before the receiver subscribed.
+        """
         writers = set(await self._fetch("table_writers"))
         while writers:
             await self._pause()

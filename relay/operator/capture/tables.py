@@ -91,7 +91,7 @@ async def owned_table(
 
 
 async def capture_of(table: Table) -> Capture:
-    """Raises RelayError if the table is not captured."""
+    """Returns the capture of a table. Raises RelayError if the table is not captured."""
     for each in await defined_captures(table.database):
         if each.table == table.name:
             return each
@@ -115,7 +115,7 @@ async def add(
 
 
 async def remove(table: Table) -> bool:
-    """Returns whether the table was captured. Its jobs stay."""
+    """Removes the table's capture, and returns whether it had one. Its jobs stay."""
     [(removed,)] = await _unless_locked(table, "capture_remove")
     return bool(removed)
 
@@ -130,7 +130,10 @@ async def example(table: Table) -> str:
 
 
 async def _unless_locked(table: Table, statement: str, **parameters: object) -> list[Row]:
-    """It does not try again, since the table's writers wait for as long as it does."""
+    """Runs a statement on the table. Raises RelayError if another transaction has locked the table.
+
+    It does not try again, because the table's writers wait for as long as this statement does.
+    """
     try:
         [rows] = await table.database.transact((statement, {"id": table.id, **parameters}))
     except CONFLICTS as error:

@@ -13,7 +13,7 @@ _SUBJECT = "captures"
 
 
 async def check_captures(database: Database, destinations: Sequence[Destination]) -> list[Verdict]:
-    """Says nothing about a database without captures."""
+    """Returns the warnings about captures and their `requests`, or one "ok"; nothing without captures."""
     listed = await list_captures(database)
     problems = [each for capture in listed.captures for each in capture.problems]
     found = [Verdict(_SUBJECT, each.level, each.sentence) for each in problems if each.level == "warning"]

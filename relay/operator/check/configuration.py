@@ -16,7 +16,7 @@ from relay.text.times import duration
 
 
 def check_configuration(settings: Settings) -> tuple[list[Verdict], tuple[Destination, ...]]:
-    """Also returns the destinations; none if they cannot be resolved."""
+    """Returns the verdicts on the configuration, and its destinations if they can be resolved."""
     destinations: tuple[Destination, ...] = ()
     try:
         destinations = settings.resolved_destinations()

@@ -42,7 +42,10 @@ _READER = (
 async def check_database(
     settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool
 ) -> AsyncIterator[Verdict]:
-    """Ends at a fault that makes the later checks impossible. If there is none, it also checks the deployment."""
+    """Yields the verdicts on the database, and then those on the deployment.
+
+    It ends early at a fault that makes the later checks impossible.
+    """
     try:
         schema = await compare(settings.database.current_dsn(), connect_timeout_s=settings.database.connect_timeout_s)
     except DatabaseUnavailableError as error:
@@ -110,7 +113,7 @@ async def _connected(
 async def _unprivileged(
     database: Database, settings: Settings, destinations: tuple[Destination, ...], missing: Sequence[str], roles: Row
 ) -> list[Verdict]:
-    """A reader is meant to lack these privileges, and gets the checks that only read."""
+    """Reports the privileges that the user lacks. For outbox_reader, it adds the checks that only read."""
     if roles.reader and not (roles.relay or roles.one_login):
         return [Verdict("privileges", "fault", _READER), *await check_deployment(database, settings, destinations)]
     advice = _RESTORE if roles.relay and not roles.one_login else _grant(roles)

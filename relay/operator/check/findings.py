@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from relay.model.finding import Code, Finding
 from relay.operator.check.verdict import Verdict
 
-# The findings that share the subject of a check. Any other has its code there.
+# The subject under which `relay check` prints a finding. Any other finding is printed under its code.
 _SUBJECTS: Mapping[Code, str] = {
     "database_list_faulty": "list",
     "no_replica": "served",
@@ -22,7 +22,11 @@ _SUBJECTS: Mapping[Code, str] = {
 
 
 def verdict_of(found: Finding) -> Verdict:
-    """Most are warnings, since a fault would stop the deployment that ends an outage."""
+    """Returns a finding as a line of `relay check`.
+
+    Only a broken capture is a fault. Other findings are warnings, because a fault would stop the deployment that is
+    meant to end the outage.
+    """
     sentence = f"{found.subject}: {found.sentence}" if found.destination else found.sentence
     subject = _SUBJECTS.get(found.code, found.code)
     return Verdict(subject, "fault" if found.code == "capture_broken" else "warning", sentence, (found,))

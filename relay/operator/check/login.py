@@ -10,7 +10,7 @@ from relay.operator.check.verdict import Verdict
 
 
 def check_login(section: DatabaseSection) -> Iterator[Verdict]:
-    """Yields nothing without an identity."""
+    """Yields how the database's login works, and whether its token is safe; nothing without an identity."""
     if section.identity is None:
         return
     dsn = section.current_dsn()

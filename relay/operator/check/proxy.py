@@ -10,7 +10,11 @@ from relay.rules.flow.connection_budget import MOST
 
 
 async def check_proxy(settings: Settings) -> list[Verdict]:
-    """Only refused credentials are a fault. A deployment may bring the network policy that lets replicas reach it."""
+    """Tests the proxy of the endpoints, if there is one.
+
+    Only refused credentials are a fault, because the network policy that lets replicas reach the proxy may arrive with
+    the deployment.
+    """
     try:
         policy = settings.resolved_endpoints()
     except ConfigError:  # already reported as a fault of the configuration

@@ -25,7 +25,7 @@ _MOST_KEYS = 200_000
 
 
 def coverage(settings: Settings, outcomes: Mapping[str, Outcome[list[Verdict]]]) -> dict[str, list[Verdict]]:
-    """Returns the verdicts of each database; of one that was not checked, the reason."""
+    """Returns the verdicts of each database. For a database that was not checked, one verdict says why."""
 
     def found(name: str, outcome: Outcome[list[Verdict]]) -> list[Verdict]:
         if isinstance(outcome, Done):
@@ -116,7 +116,10 @@ class Survey:
         self._collisions.setdefault(destination, Verdict("keys", "warning", sentence))
 
     def _connections(self) -> Iterator[Verdict]:
-        """No faults, since a pooler may stand between the replicas and the server."""
+        """Compares each server's connections with those that the replicas need.
+
+        A shortfall is only a warning, since a pooler may stand between the replicas and the server.
+        """
         sleeps = self._settings.database.sleeps
         for server in sorted(self._servers.values(), key=lambda server: server.name):
             of_replica, spread = self._of_replica(server.databases)

@@ -12,7 +12,10 @@ _NO_DATABASE = "-"
 
 
 async def check_wake(settings: Settings) -> list[Verdict]:
-    """A failure is only a warning: visits find every job, and before the first deployment no replica runs."""
+    """Sends a wake request to `web.wake_url`, if that is set.
+
+    A failure is only a warning: visits find every job, and before the first deployment no replica runs.
+    """
     try:
         address = settings.resolved_wake_address()
     except ConfigError:  # the check of the configuration reports it

@@ -119,14 +119,14 @@ class _Unread(NamedTuple):
 
     @classmethod
     def of(cls, cursor: str) -> "_Unread":
-        """Raises InvalidFieldError."""
+        """Parses a cursor. Raises InvalidFieldError."""
         if len(cursor) != 2 * _ID_DIGITS:
             return cls(position(cursor, 0))
         return cls(position(cursor[:_ID_DIGITS], 0), position(cursor[_ID_DIGITS:], 0))
 
     @property
     def cursor(self) -> str:
-        """Only digits, like every other cursor."""
+        """The position as a cursor. It has only digits, like every other cursor."""
         return str(self.before) if self.after is None else f"{self.before:0{_ID_DIGITS}}{self.after:0{_ID_DIGITS}}"
 
 
@@ -193,7 +193,10 @@ def position(cursor: str | None, start: int) -> int:
 
 
 async def _start(scope: Scope, until: datetime | None) -> _Unread:
-    """A list begins a minute after `until`. Above that, only the jobs of long transactions can match."""
+    """Returns the position at which a list begins: a minute after `until`.
+
+    Beyond that position, only the jobs of long transactions can match.
+    """
     if until is None or until > LATEST - _DISORDER:
         return _Unread(LARGEST_ID)
     [[(job_id,)]] = await scope.database.transact(("id_at", {"at": until + _DISORDER}))

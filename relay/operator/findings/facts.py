@@ -62,7 +62,7 @@ class NamedJobs:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The first five fields and the last two are those of finding_outbox.sql."""
+    """What the rules of the findings read. The first five fields and the last two come from finding_outbox.sql."""
 
     now: datetime
     sampled_at: datetime | None

@@ -19,9 +19,9 @@ from relay.text.times import duration, instant
 LATE_S = 60.0
 #: For how long a single job may fail or hold up its entity while others are delivered.
 STUCK_S = 300.0
-# So many failures are no longer chance: of one job, or of several without a delivery since.
+# This many failures count as a problem: of one job, or of several jobs without a delivery since.
 _SEVERAL = 3
-# Among deliveries, failures count if they are so many in 5 minutes, and such a share of the attempts.
+# While other jobs are delivered, failures count if 5 minutes have this many, and this share of the attempts.
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
 _SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
@@ -47,7 +47,10 @@ def last_error(destination: DestinationStatus, facts: Facts) -> LastError | None
 
 
 class _Rule:
-    """One destination. Of the reasons for which its jobs wait, it reports the first, which explains the others."""
+    """Finds the findings of one destination.
+
+    Of the reasons for which its jobs wait, it reports only the first, which explains the others.
+    """
 
     def __init__(self, destination: DestinationStatus, status: Status, facts: Facts) -> None:
         self._it, self._status, self._facts = destination, status, facts
@@ -100,9 +103,9 @@ class _Rule:
         return self._found("destination_unserved", "no replica has it configured", remedy, self._due_since())
 
     def _failing(self) -> Finding | None:
-        """No attempt has succeeded since the last failures, and jobs are affected."""
+        """Reports a destination at which no attempt has succeeded since the last failures, if jobs are affected."""
         it, row = self._it, self._row
-        # Another database's job may have caused either.
+        # A job of another database may have opened the breaker, or got the Retry-After.
         is_open = it.condition is not None and (it.condition.breaker == "open" or it.condition.wait_s >= LATE_S)
         has_failed = it.failing_since is not None or (row is not None and row.failing)
         # After a failure that is not charged, such as that of a token, a job counts as scheduled.
@@ -144,7 +147,7 @@ class _Rule:
         return (it.failing_since - first).total_seconds() > ALIVE_S
 
     def _some_failing(self) -> Finding | None:
-        """Other jobs are delivered."""
+        """Reports jobs that keep failing while other jobs of the destination are delivered."""
         jobs, traffic = self._jobs, self._it.last_5_min
         if jobs.failing_id is None:
             return None
@@ -229,7 +232,7 @@ class _Rule:
         return self._found("dead_letters", cause, remedy, jobs.dead_since)
 
     def _outdated(self) -> Finding | None:
-        """The registry lacks topics of this configuration, and no rollout explains that."""
+        """Reports a destination that is retired or lacks topics of this configuration, unless a rollout explains it."""
         row, expected = self._row, self._facts.expected
         if row is None or (topics := expected.topics.get(self._it.name)) is None:
             return None

@@ -16,7 +16,7 @@ from relay.text.times import duration
 
 
 def findings(status: Status, facts: Facts) -> Iterator[Finding]:
-    """Yields them all."""
+    """Yields the findings about the database as a whole."""
     yield from map(of_tables, facts.table_problems)
     if not status.is_served:
         yield _no_replica(facts)
@@ -35,7 +35,7 @@ def of_tables(sentence: str) -> Finding:
 
 
 def _split(code: Code, subject: str, sentence: str, since: datetime | None = None) -> Finding:
-    """For a sentence that other commands print too, and that has its remedy after a colon."""
+    """Returns a finding from a sentence that other commands print too. Its first colon begins the remedy."""
     cause, _, remedy = sentence.partition(": ")
     return finding(code, subject, cause, remedy, since)
 
@@ -51,7 +51,7 @@ def _no_replica(facts: Facts) -> Finding:
 
 
 def _reported(facts: Facts) -> Iterator[Finding]:
-    """One finding for each code, however many replicas report it."""
+    """Yields what replicas report about themselves: one finding for each code, however many report it."""
     by_code = defaultdict[Code, dict[str, Finding]](dict)
     for replica, reported in facts.reported.items():
         for each in reported:
@@ -81,7 +81,7 @@ def _captures(status: Status, facts: Facts) -> Iterator[Finding]:
 
 
 def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
-    """Only what the operator has to repair, which a customer's outage is not."""
+    """Yields the problems of endpoints that the operator has to repair. A customer's outage is not one."""
     if (endpoints := status.endpoints) is None:
         return
     if endpoints.proxy_down:

@@ -79,7 +79,10 @@ def _refuse_obstacles(facts: Row) -> None:
 
 
 async def _refuse_live_replicas(database: Database, tell: Callable[[str], object]) -> None:
-    """A fresh copy has the recent beats or visit of production's replicas. Only those of running replicas change."""
+    """Raises RelayError if a replica is running on this database.
+
+    A fresh copy has the recent beats or visit of production's replicas. So this watches whether they change.
+    """
     [first] = await database.transact(("last_beats", {}))
     alive_s = max((row.alive_s for row in first), default=0.0)
     if alive_s > 0:

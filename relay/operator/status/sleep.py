@@ -1,4 +1,4 @@
-"""Whether the replicas have let go of a database, and look at it only in visits."""
+"""Whether a database sleeps: no replica is connected, and replicas only visit it."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -26,7 +26,10 @@ class Asleep:
 
 
 def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
-    """Judges the rows of last_visit.sql and replicas.sql. Returns None if a replica is connected, or none visits."""
+    """Returns the last visit of a sleeping database, from the rows of last_visit.sql and replicas.sql.
+
+    Returns None if a replica is connected, or if none visits.
+    """
     return None if replicas else next((row.into(Asleep) for row in visits), None)
 
 

@@ -32,7 +32,10 @@ class Claimer:
             self._policy.on_flag_written(idle=idle)
 
     async def _send(self, claim: ShortClaim | LongClaim) -> Sequence[Job]:
-        """The jobs are handed on before the policy ends their turn, since that gives back the slots kept for them."""
+        """Runs one claim, and returns its jobs.
+
+        The dispatcher gets the jobs before the policy ends their turn, since that gives back the slots kept for them.
+        """
         if isinstance(claim, ShortClaim):
             jobs, more = await self._store.claim_few(claim.turn.name, width=claim.width)
             self._on_claimed(jobs, claim.began_s)

@@ -28,7 +28,7 @@ class Fronts:
         self._found: Sequence[FirstPending] = ()
 
     def pays(self, dead_rows: float) -> bool:
-        """Whether a poll from marks costs less than one that reads past so many dead rows."""
+        """Whether a poll from marks costs less than an ordinary poll, which reads past this many dead rows."""
         return dead_rows >= max(DEAD_ROWS, _DEAD_ROWS_OF_EACH * len(self._served))
 
     async def first_due(self) -> tuple[list[FirstDue], float]:

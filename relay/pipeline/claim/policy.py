@@ -105,11 +105,11 @@ class ClaimPolicy:
         return sum(each.next_claim_s <= now_s for each in self._active.values())
 
     def expect(self, name: str, *, only_usual: bool) -> None:
-        """Says whether the next claim of a destination would find only first attempts of the default priority."""
+        """Sets whether a destination's next claim may search only the first attempts of the default priority."""
         self._schedules[name].search.only_usual = only_usual
 
     def rests(self, name: str) -> bool:
-        """Whether no due job of a destination is known."""
+        """Whether no claim is planned for a destination, because no due job of it is known."""
         return name not in self._active and not self._schedules[name].parked
 
     def on_glanced(self, names: Sequence[str]) -> None:
@@ -142,7 +142,10 @@ class ClaimPolicy:
         return self._polls.allowed_in_s(self._clock())
 
     def known_backlogs(self) -> list[str]:
-        """The destinations that the scout need not report, if they are many. A few keep its pauses short."""
+        """The destinations whose backlog is known, so that the scout can skip them; none if they are few.
+
+        The scout keeps reporting a few of them, which keeps its pauses short.
+        """
         now_s = self._clock()
         known = [name for name, schedule in self._schedules.items() if schedule.ignores_scout(now_s)]
         return known if len(known) > _MOST_REPORTED else []
@@ -246,7 +249,7 @@ class ClaimPolicy:
         return self._destinations[turn.name].max_in_flight_total
 
     def _is_served(self, turn: Turn) -> bool:
-        """False if the destination was removed after its turn began. One that was added again has a new schedule."""
+        """Whether the destination of a turn is still served. One that was removed and added again is not."""
         return self._schedules.get(turn.name) is turn.schedule
 
     # The results of claims

@@ -41,7 +41,10 @@ class Screened(NamedTuple):
 
 
 class EndpointCache:
-    """Fills `served`. Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true."""
+    """Keeps the loaded endpoints in `served`.
+
+    Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true.
+    """
 
     def __init__(
         self,

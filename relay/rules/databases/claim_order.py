@@ -10,7 +10,10 @@ import math
 
 
 class Rota:
-    """The line above, whose turns last at most `lapse_s`. `now_s` is any monotonic clock in seconds."""
+    """The line of databases for one destination. A turn lasts at most `lapse_s` seconds.
+
+    `now_s` is any monotonic clock in seconds.
+    """
 
     def __init__(self, lapse_s: float) -> None:
         self._lapse_s = lapse_s

@@ -1,7 +1,7 @@
-"""Which name stands for a database that has several. Replicas and commands share this rule.
+"""Decides which name serves a database that is configured under several. Replicas and commands share this rule.
 
-The first name in the list does. But a name that is working on the database keeps it until it lets go, so that no work
-is done twice.
+The first name in the list serves it. But a name that is already working on the database keeps it until it disconnects,
+so that no work is done twice.
 """
 
 import math
@@ -19,7 +19,7 @@ def _server_of(identity: str) -> str:
 
 
 class Identities:
-    """What each name has turned out to be. `names` are those in the list, in its order."""
+    """The identity of the database behind each name. `names` are those in the list, in its order."""
 
     def __init__(self, names: Iterable[str]) -> None:
         #: The identity of each name that has answered.
@@ -30,7 +30,7 @@ class Identities:
         self.order(names)
 
     def order(self, names: Iterable[str]) -> None:
-        """Takes another list."""
+        """Replaces the list of names, whose order decides which name comes first."""
         self._positions = {name: position for position, name in enumerate(names)}
 
     def precedes(self, name: str, other: str) -> bool:
@@ -38,7 +38,7 @@ class Identities:
         return self._positions.get(name, math.inf) < self._positions.get(other, math.inf)
 
     def note(self, name: str, identity: str | None) -> None:
-        """Records what a name leads to; None forgets it."""
+        """Records the identity of the database behind a name; None forgets it."""
         was_in_use = name in self._in_use
         self.release(name)
         if (before := self.of.pop(name, None)) is not None:
@@ -61,21 +61,21 @@ class Identities:
         return min(listed, key=self._positions.__getitem__, default=None)
 
     def twin_of(self, name: str) -> str | None:
-        """Returns the name to which this one has to leave its database; None if it may work on it."""
+        """Returns the other name that serves this name's database; None if this name may serve it."""
         if name not in self._in_use and (working := self.aliases(name) & self._in_use):
             return min(working)
         first = self.first(self.of[name])
         return None if first == name else first
 
     def use(self, name: str) -> int:
-        """Records that a name works on its database. Returns how many at that server then do."""
+        """Records that a name works on its database. Returns how many databases of that server are now in use."""
         server = _server_of(self.of[name])
         self._in_use_at[server] += name not in self._in_use
         self._in_use.add(name)
         return self._in_use_at[server]
 
     def release(self, name: str) -> None:
-        """Records that it has let go."""
+        """Records that a name no longer works on its database."""
         if name in self._in_use:
             self._in_use.remove(name)
             self._in_use_at -= Counter([_server_of(self.of[name])])

@@ -10,10 +10,13 @@ from relay.rules.flow.flow_control import FlowControl, Signal
 
 
 class Blame:
-    """The rule above, for one destination. `now_s` is any monotonic clock in seconds."""
+    """Decides whether a failure counts against one destination or against the database that sent the job.
+
+    `now_s` is any monotonic clock in seconds.
+    """
 
     def __init__(self) -> None:
-        #: The databases that have had such an answer since their last success.
+        #: The databases that have had a 5xx without a Retry-After since their last success.
         self.failed: set[str] = set()
         self.suspects: set[str] = set()
         self.breakers: dict[str, FlowControl] = {}

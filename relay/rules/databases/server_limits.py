@@ -8,14 +8,14 @@ STALLED_S = 1.0
 TURN_S = 5.0
 # A holder that has not left after so long may be locked or silent, so the line no longer counts on its place.
 _LEAVING_S = 5.0
-# The third line gets one place after the other two have passed it for so long.
+# The line of Need.SPARE gets one place after the other two lines have been preferred for this many seconds.
 PASSED_S = 1.0
 
 Shuffle = Callable[[list[str]], None]
 
 
 class Need(enum.IntEnum):
-    """Why a database needs a look; the most urgent reason is the lowest."""
+    """Why a database needs a connection; the most urgent reason has the lowest value."""
 
     #: A wake request has come.
     ASKED = 0
@@ -73,17 +73,18 @@ class Places:
             self._on_place(following)
 
     def wanted(self, now_s: float) -> bool:
-        """Whether more wait than are about to leave."""
+        """Whether more databases wait for a place than are about to give one up."""
         return len(self._needs) > self._soon_free(now_s)
 
     def pressed(self, now_s: float) -> bool:
-        """The same, without those in the third line."""
+        """Like `wanted`, but counts only the databases that have a due job or a wake request."""
         return len(self._needs) - len(self._lines[Need.SPARE]) > self._soon_free(now_s)
 
     def is_over(self, name: str, now_s: float, *, respite_s: float = 0.0) -> bool:
-        """Whether this holder must leave although it has work. For it, the line may stand still `respite_s` longer.
+        """Whether a database must give up its place although it has work, because the line has stood still.
 
-        The holders are asked one after another, the earliest first, since a troubled one may be unable to leave.
+        The line may stand still for `respite_s` seconds longer. The holders are asked one after another, the earliest
+        first, since one of them may be unable to leave.
         """
         if not self.wanted(now_s) or now_s - self._since_s[name] < TURN_S:
             return False

@@ -15,9 +15,10 @@ class Room(NamedTuple):
 
 
 def lack_of(room: Room, *, databases: int, each: int, reserve: int | None, sleeps: bool) -> str | None:
-    """Returns why a replica may not have so many `databases` open, with `each` connections for one; None if it may.
+    """Returns why the server has no room for this number of open `databases`; None if it has.
 
-    The replica's connections count as at least that many, since a database that was just opened still lacks some.
+    Each of them needs `each` connections. The replica counts with at least that sum, since a database that was just
+    opened still lacks some.
     """
     reserve = room.most // _RESERVED_SHARE if reserve is None else reserve
     free = room.allowed - (room.used - room.own) - max(room.own, databases * each)
@@ -30,6 +31,6 @@ def lack_of(room: Room, *, databases: int, each: int, reserve: int | None, sleep
 
 
 def remedy(*, sleeps: bool) -> str:
-    """Returns what makes room."""
+    """Returns the advice for an operator whose server has no connections left."""
     fewer = "lower database.max_awake" if sleeps else "set database.sleep_after_s"
     return f"{fewer}, raise max_connections, or run fewer replicas"

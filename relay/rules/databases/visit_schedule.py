@@ -20,7 +20,7 @@ _YIELD_S, _LONGEST_YIELD_S = 0.5, 3.0
 
 
 class Activity:
-    """When a database has had work. It outlasts a short sleep."""
+    """When a database last had work, and how steadily. The record is kept through a short sleep."""
 
     def __init__(self, sleep_after_s: float) -> None:
         self.sleep_after_s = sleep_after_s

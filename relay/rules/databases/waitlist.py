@@ -1,8 +1,9 @@
-"""The databases whose jobs one destination holds back, and which of them it calls next.
+"""The databases whose jobs one destination holds back, and which of them it next wakes for a claim (a *call*).
 
-A database waits here while it sleeps, or while its failures bar it (`relay.rules.databases.failure_attribution`). The
-destination calls as many as it could start jobs, so an outage wakes one database for each probe, however many wait. A
-database keeps its position until it has claimed. Probes go first to databases that have not failed.
+A database waits here while it sleeps, or while its failures keep it from claiming
+(`relay.rules.databases.failure_attribution`). The destination calls as many databases as it could start jobs. So during
+an outage each probe wakes one database, however many wait. A database keeps its position until it has claimed. Probes
+go first to databases that have not failed.
 """
 
 from collections.abc import Collection
@@ -15,7 +16,7 @@ LAPSE_S = 2.0
 
 
 class Waitlist:
-    """The line above. `now_s` is any monotonic clock in seconds.
+    """The databases that wait for room at one destination. `now_s` is any monotonic clock in seconds.
 
     `rivals` are the databases that are awake, and take turns to claim for the destination.
     """
@@ -29,7 +30,7 @@ class Waitlist:
         self.called: dict[str, float] = {}
 
     def join(self, database: str, *, retries: bool = False) -> None:
-        """Lets a database wait for a call."""
+        """Puts a database on the waitlist. With `retries`, it has only retries for the destination."""
         self.line[database] = retries
         self.called.pop(database, None)
 
@@ -49,7 +50,10 @@ class Waitlist:
         return any(each != database for each in rivals) or self.has_probe_for_other(database, now_s)
 
     def has_probe_for_other(self, database: str, now_s: float) -> bool:
-        """Whether others wait for the next probe. Each database that looks before it is sent would otherwise wake."""
+        """Whether the breaker is not closed, and another database already waits to send the next probe.
+
+        Without this test, every database that is visited before the probe is sent would wake for it.
+        """
         return self._flow.state(now_s) != "closed" and any(each != database for each in self.line)
 
     def call(self, now_s: float, rivals: Collection[str]) -> list[str]:
@@ -58,7 +62,7 @@ class Waitlist:
         free = {retries: flow.free_alone(now_s, retry=retries) for retries in (False, True)}
         closed = flow.state(now_s) == "closed"
         if closed and rivals and flow.is_moving(now_s):
-            # Rivals take each slot or token at once, so none would ever be seen free.
+            # Databases that are awake take each slot or token at once, so none would ever be seen free.
             free = {retries: max(1, each) for retries, each in free.items()}
         expected = sum(self._is_expected(each, now_s) for each in self.called)
         if expected >= free[False]:

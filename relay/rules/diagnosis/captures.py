@@ -68,7 +68,7 @@ def faults(
 
 
 def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
-    """Yields what the catalog says against a capture, and what may be meant all the same."""
+    """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
     if found.renamed:
         sentence = (
             f"{table} was renamed after it was captured, so payloads have its former name, and a swap of it would not "
@@ -107,7 +107,10 @@ def omitted(table: str, events: int, why: str, *, among: int) -> CaptureProblem:
 def warnings(
     capture: CaptureDefinition, by_topic: Mapping[str, Sequence[str]], snapshots: Sequence[CaptureSnapshot]
 ) -> Iterator[CaptureProblem]:
-    """Yields what is usual for a while: a capture may precede its destination, and a snapshot takes time."""
+    """Yields a warning for topics without a subscriber, and for each unfinished snapshot.
+
+    Both are usual for a while: a capture may precede its destination, and a snapshot takes time.
+    """
     if unwanted := [topic for topic, names in by_topic.items() if not names]:
         sentence = (
             f"nobody subscribes to {', '.join(unwanted)}, so these jobs of {capture.table} stay unrouted: add "

@@ -59,7 +59,7 @@ def obstacle(endpoint: EndpointCondition) -> str | None:
 
 
 def why(endpoint: EndpointCondition) -> str:
-    """Returns the sentence."""
+    """Returns one sentence that says what the endpoint's deliveries wait for."""
     if phrase := obstacle(endpoint):
         return f"the endpoint {phrase}"
     if endpoint.failing_since is not None:

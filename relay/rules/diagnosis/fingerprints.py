@@ -80,5 +80,8 @@ def _names(group: Iterable[Fingerprint]) -> list[str]:
 
 
 def _hash(value: object, salt: str) -> str:
-    """Replicas of different versions compare the results, so neither the input nor the parameters may change."""
+    """Returns the salted scrypt hash of a value.
+
+    Replicas of different versions compare the results, so neither the input nor the parameters may change.
+    """
     return hashlib.scrypt(json.dumps(value).encode(), salt=salt.encode(), n=2**14, r=8, p=1, dklen=_BYTES).hex()

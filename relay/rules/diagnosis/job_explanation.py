@@ -18,7 +18,7 @@ _ASLEEP = f"the database sleeps, so the job {FOR_VISIT}"
 
 
 def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:
-    """Returns the sentence.
+    """Returns one sentence that says why a job is not delivered yet, or how it ended.
 
     `budget` is the destination's `max_attempts`, None if this configuration does not have the destination. `condition`
     is what the live replicas know of the destination, None if no replica is connected or visits. `replicas` is the

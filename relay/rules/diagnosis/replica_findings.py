@@ -7,7 +7,7 @@ from typing import Any
 from relay.model.finding import Code, Finding, finding
 from relay.text.escaping import escaped
 
-#: Their key in a replica's `state`. No destination can have this name.
+#: The key of these findings in a replica's `state`. No destination can have this name.
 OWN_KEY = "(replica)"
 #: The subject of the findings about the list of databases.
 LIST = "databases.listed"
@@ -41,12 +41,12 @@ class OwnFindings:
         return (before is None) != (cause is None)
 
     def published(self) -> list[dict[str, object]]:
-        """Returns them as JSON."""
+        """Returns the findings as JSON values."""
         return [{"code": code, "cause": cause, "since": since} for code, (cause, since) in self._causes.items()]
 
 
 def received(published: Sequence[Mapping[str, Any]]) -> list[Finding]:
-    """Returns the findings in that JSON, without the codes of later releases."""
+    """Returns the findings that a replica has published. Leaves out the codes of later releases."""
     return [
         finding(code, _SUBJECTS[code], each["cause"], _REMEDIES[code], datetime.fromtimestamp(each["since"], UTC))
         for each in published

@@ -70,7 +70,7 @@ def most_for_one(size: int) -> int:
 
 
 class Account:
-    """What the rule knows of one destination. Only `FairSlots` changes it."""
+    """One destination's slots and standing. Only `FairSlots` changes it."""
 
     __slots__ = (
         "answered_s",
@@ -107,7 +107,7 @@ class Account:
 
 
 class FairSlots:
-    """The rule above, for a budget of at least 8 slots. `now_s` is any monotonic clock in seconds.
+    """Shares a budget of at least 8 slots among destinations. `now_s` is any monotonic clock in seconds.
 
     `admit` has to follow each `give_back`, `record` and `forget` before the next `take`, or that could pass the lines.
     """
@@ -175,7 +175,7 @@ class FairSlots:
             account.takes_s = took_s if account.takes_s is None else (account.takes_s + took_s) / 2
             standing: Standing = "slow" if account.takes_s > SLOW_S else "answering"
             if account.standing != standing:
-                # So a crowd that recovers is not held to the pace of one that fails.
+                # A success does not count against the crowd's rate, so a crowd that recovers is not slowed down.
                 self._round_left += account.fails and self.crowded
                 self._stand(account, standing)
         elif outcome in {"failure", "outage"}:

@@ -7,8 +7,8 @@ have cost. It cannot follow from the number of open ones, since any number of re
 from relay.rules.flow.token_bucket import TokenBucket
 
 MOST_IN_A_TURN = 8
-# A turn that other work has made so many times as long as a handshake serves one more. Otherwise a backlog on warm
-# connections would leave almost no time for new ones.
+# Each time that other work in a turn has taken as long as this many handshakes, the turn serves one more. Otherwise a
+# backlog on warm connections would leave almost no time for new ones.
 _OTHER_WORK_FOR_ONE = 4
 # The cost is a moving average. A handshake during which the process was stopped must not spoil it.
 _FIRST_COST_S, _LONGEST_COST_S, _WEIGHT = 0.002, 0.05, 1 / 8
@@ -17,7 +17,7 @@ _STEPS_TO_HALVE, _MOST_SLOWED = 4, 8
 
 
 class HandshakePace:
-    """The rule above. `now_s` is any monotonic clock in seconds."""
+    """Limits the rate of new TLS connections. `now_s` is any monotonic clock in seconds."""
 
     def __init__(self) -> None:
         self._cost_s = _FIRST_COST_S

@@ -15,7 +15,7 @@ _Place = TypeVar("_Place", bound=Hashable)
 
 
 class Turns(Generic[_Place]):
-    """The line above. The places of one owner are served in order."""
+    """A queue in which owners take turns. The entries of one owner, its places, are served in order."""
 
     def __init__(self) -> None:
         self._owners: OrderedDict[str, OrderedDict[_Place, None]] = OrderedDict()

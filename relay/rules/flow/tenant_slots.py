@@ -33,7 +33,7 @@ class _Tenant:
 
 
 class TenantSlots(FairSlots):
-    """The rule above, for `size` slots and at most `limit` for each tenant."""
+    """Shares `size` slots among endpoints, with at most `limit` for each tenant."""
 
     def __init__(self, size: int, limit: int) -> None:
         super().__init__(size, rounds_at_once=_ROUNDS_AT_ONCE)

@@ -46,7 +46,10 @@ def as_destination(
 
 
 def _signature(scheme: SignatureScheme, secret_texts: tuple[str, ...]) -> Signature:
-    """A header without a separator has room for one HMAC. It gets that of the oldest secret, which the receiver has."""
+    """Returns the signature of a scheme with the endpoint's secrets.
+
+    A header without a separator has room for one HMAC. It gets that of the oldest secret, which the receiver has.
+    """
     keys = [endpoint_key(text) if scheme.decoded else text.encode() for text in secret_texts]
     if not scheme.template.separator:
         return replace(scheme.template, secret=keys[-1])

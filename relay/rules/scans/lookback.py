@@ -10,9 +10,9 @@ _SHORT_S, _LONG_S = 0.1, 2.0
 
 
 class Reach(NamedTuple):
-    """The overlap of the search that begins at `began_s`.
+    """How far back one search reads. The search begins at `began_s`, and must cover the time from `since_s` on.
 
-    `since_s` is `overlap_s` before the last search began, or before the last long one if this one `is_long`.
+    `since_s` is `overlap_s` before the previous search began. If this search `is_long`, the previous long one counts.
     """
 
     began_s: float

@@ -8,7 +8,10 @@ _SLOW_FOR_S = 2.0
 
 
 class Slowness:
-    """Judges by the duration of claims and of the scout's queries. `now_s` is any monotonic clock in seconds."""
+    """Decides from the duration of claims and of the scout's queries whether claims count as slow.
+
+    `now_s` is any monotonic clock in seconds.
+    """
 
     def __init__(self) -> None:
         #: Claims count as slow before this time.

@@ -24,7 +24,7 @@ from relay.runtime.outbox.trunk import Trunk
 class Configured:
     """Claims, dispatches and delivers the jobs of `Process.destinations`.
 
-    `held_rows` is that of `Scout`, and `own_findings` that of `Beat`.
+    `held_rows` returns how many dead rows vacuum cannot remove, and `own_findings` what is wrong with this replica.
     """
 
     def __init__(

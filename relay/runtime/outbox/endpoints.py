@@ -56,7 +56,7 @@ class Endpoints:
             remaining_s=trunk.remaining_s,
             look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
         )
-        #: When it last got a job, on the monotonic clock.
+        #: When a job of an endpoint was last claimed, on the monotonic clock.
         self.advanced_s = -math.inf
         self._claims: ClaimPolicy = ClaimPolicy(
             served,
@@ -137,7 +137,10 @@ class Endpoints:
         self.dispatcher.accept(screened.jobs)
 
     def _on_outcome(self, settlement: Settlement) -> None:
-        """Drops an endpoint that flow control holds back: its row says when the next probe is, for all replicas."""
+        """Settles a job, and drops its endpoint from the cache if the endpoint's breaker is not closed.
+
+        The endpoint's row then tells all replicas when the next probe is due.
+        """
         self._settle(settlement)
         name = settlement.job.destination
         if settlement.health is None or (queue := self.dispatcher.queues.get(name)) is None:

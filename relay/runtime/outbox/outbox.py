@@ -45,7 +45,7 @@ _WOKEN_BY_RELOAD = (
 )
 # While one of these loops is overdue, jobs wait.
 _DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_SCOUT)
-# A chore pauses for at least this share of `retention.sweep_s`, or for the longest time here, once it is done.
+# A maintenance loop counts as done if it pauses for this share of `retention.sweep_s`, or for `_DONE_S`.
 _DONE_SHARE, _DONE_S = 0.75, 3.75
 
 
@@ -75,7 +75,7 @@ class Outbox:
         self._name = section.name
         self._report_gap = on_gap
         self._process = process
-        # A copy, so that the process keeps no watcher of a database that has left.
+        # The outbox watches a copy. Otherwise the process would keep its watchers after the database has left.
         self._destinations = ServedDestinations(process.destinations.values())
         self._tally = tally
         tally.add(self._destinations)
@@ -130,7 +130,7 @@ class Outbox:
         return min(self.loops[LoopName.SCOUT].succeeded_s, time.monotonic() - behind_s)
 
     def load(self) -> Load:
-        """What decides whether the database may fall asleep, or should give up its place."""
+        """Returns the activity that decides whether the database falls asleep, or gives up its place to another."""
         pipeline, junction = self.pipeline, self._process.junction
         has_jobs = pipeline.leases.held > 0 or not pipeline.settler.empty
         has_fault = any(each.fault is not None for each in self.loops)
@@ -149,7 +149,7 @@ class Outbox:
         )
 
     def counts(self) -> Counter[str]:
-        """Returns its counters that are not in `tally`."""
+        """Returns the outbox's counters that are not in `tally`."""
         return Counter(
             leases_lost=self.pipeline.leases.lost,
             lanes_healed=self.maintenance.sweeper.repaired,
@@ -162,7 +162,7 @@ class Outbox:
             self.pipeline.on_gap()
 
     def look_for_work(self) -> None:
-        """Wakes the loops that would notice late what a visit has found."""
+        """Makes the scouts and the replay loop run now, because a visit has found work for them."""
         self.pipeline.on_gap()
         self.loops.wake(LoopName.REPLAY)
 

@@ -107,12 +107,12 @@ class Pipeline:
 
     @property
     def dispatchers(self) -> Sequence[Dispatcher]:
-        """The dispatcher of each branch."""
+        """The dispatcher of the configured destinations, and that of the endpoints if they are enabled."""
         return [branch.dispatcher for branch in (self.configured, self.endpoints) if branch is not None]
 
     @property
     def advanced_s(self) -> float:
-        """When it last got a job that no destination holds back, on the monotonic clock."""
+        """When this database last claimed a job that no destination holds back, on the monotonic clock."""
         return max(each.advanced_s for each in (self.configured.inlet, self.endpoints) if each is not None)
 
     def stop(self) -> None:
@@ -123,7 +123,7 @@ class Pipeline:
             self.endpoints.dispatcher.withdraw()
 
     def close(self) -> None:
-        """Leaves nothing in what the databases of the process share."""
+        """Removes this database from the dispatchers and slots that it shares with other databases."""
         self.stop()
         self.configured.dispatcher.detach(self._name)
         if self.endpoints is not None:

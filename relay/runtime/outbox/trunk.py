@@ -1,4 +1,4 @@
-"""What the two branches of the pipeline have in common."""
+"""What the pipeline's two branches share: the one for configured destinations, and the one for endpoints."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -20,7 +20,11 @@ from relay.runtime.process import Process
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trunk:
-    """A branch claims, dispatches and delivers. It leaves the leases and the settles to the trunk."""
+    """The objects and callbacks that both branches get.
+
+    Each branch claims, dispatches and delivers its own jobs. The callbacks lead to the leases and the settler, which
+    exist once for both.
+    """
 
     process: Process
     #: The name of the database, if there are several.
@@ -34,16 +38,17 @@ class Trunk:
     flag: IdleFlag
     #: Wraps the step of a claim, so that it waits while too many outcomes are not written yet.
     hold_back: Callable[[Step], Step]
-    #: Takes the jobs of a claim, and when it was sent (monotonic). They return to the branch under their leases.
+    #: Records the leases of a claim's jobs, and hands each job to its branch. The number is when the claim was sent
+    #: (monotonic).
     on_claimed: Callable[[Sequence[Job], float], None]
     #: How long the lease of a claimed job still lasts.
     remaining_s: Callable[[Job], float]
-    #: Takes the outcome of a claimed job.
+    #: Queues the outcome of a claimed job, to be written to the database.
     settle: Callable[[Settlement], None]
     #: Makes the scouts of both branches poll.
     wake_scouts: Callable[[], None]
 
     def deliver_with(self, sender: Sender) -> Deliver:
-        """Returns the stage deliver for the branch that has this sender."""
+        """Returns the function that makes one delivery attempt through `sender`."""
         rng, traces = self.process.rng, self.process.traces
         return Deliverer(sender.send, rng, traces, epoch_s=self.clock.epoch_s, remaining_s=self.remaining_s).deliver

@@ -20,13 +20,15 @@ CHORES = (
 
 # The first job must not wait behind statements that deliver nothing.
 _FIRST_JOB_S = 0.3
-#: The chores start one by one, since a line of them would make the pool open a second connection. A short stay takes
-#: only its last sample.
+#: The maintenance loops start one by one, because several waiting statements would make the pool open a second
+#: connection. A database that is awake only briefly takes just the sample at its end.
 LOOPS_AFTER_S: dict[str, float] = {
     **{name: _FIRST_JOB_S + 0.02 * place for place, name in enumerate(CHORES)},
     LoopName.SAMPLE: 5.0,
 }
-#: A database that has one job while others wait for its place is asleep again by then, and has needed one connection.
+#: The delay of LISTEN, which needs a second connection. A database that wakes for one job while others wait to wake is
+#: asleep again by then.
 LISTEN_AFTER_S = 1.0
-#: A fingerprint costs a replica more than the rest of a waking, and only a disagreement of ten minutes is reported.
+#: The delay of the fingerprints. They cost more than the rest of a waking, and a disagreement is only reported after
+#: ten minutes.
 FINGERPRINT_AFTER_S = 60.0

@@ -21,12 +21,12 @@ from relay.runtime.process import Process
 from relay.runtime.startup import open_pool
 from relay.telemetry import event
 
-# Reading costs more than the visit itself. So visits do it about so often, in all databases together.
+# How many times a second the findings are read, in all databases together. Reading costs more than a visit.
 _READS_PER_S = 2.0
 
 
 class Lookout:
-    """Reads while the replica is connected anyway: at a visit, and before the database falls asleep.
+    """Reads a database's findings while the replica is connected anyway: at a visit, and before it sleeps.
 
     No method raises, since nothing that only the dashboard needs may keep a database from being served.
     """
@@ -38,15 +38,15 @@ class Lookout:
 
     @property
     def is_due(self) -> bool:
-        """Whether a visit should read."""
+        """Whether the next visit should read the findings."""
         return time.monotonic() - self._read_s >= len(self._process.directory.members) / _READS_PER_S
 
     def postpone(self) -> None:
-        """Leaves the reading to the next visit."""
+        """Makes the next visit read the findings."""
         self._read_s = -math.inf
 
     async def glance(self, source: Database | Session) -> bool:
-        """Returns whether the database can have findings, which `read` then gets."""
+        """Checks cheaply whether the database can have findings, and samples its jobs. If True, call `read`."""
         self._read_s = time.monotonic()
         async with self._guarded():
             expected = Expected.by(self._process.settings)

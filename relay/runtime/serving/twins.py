@@ -1,4 +1,7 @@
-"""Applies the rule for duplicates (`relay.rules.databases.duplicates`) to names that answer singly, and may move."""
+"""Detects two names for one database while a replica runs; `relay.rules.databases.duplicates` has the rule.
+
+The names answer at different times, and a name may later lead to another database.
+"""
 
 import asyncio
 import contextlib
@@ -7,30 +10,31 @@ from collections.abc import Callable
 
 from relay.rules.databases.duplicates import Identities
 
-# How long a name waits for an earlier one that is being asked. If that answers later, it takes over.
+# How long a name waits for the identity of an earlier name in the list. If the earlier name answers later and is the
+# same database, it takes the database over.
 _EARLIER_S = 1.0
 
 
 class Twins:
-    """`doubt` gets each name that should be judged again."""
+    """Tracks which database each name leads to. It calls `doubt` with each name that must be checked again."""
 
     def __init__(self, doubt: Callable[[str], None]) -> None:
         self.identities = Identities(())
         self._doubt = doubt
-        # The names that are being asked, since when, and what their answer sets.
+        # The names whose identity is being read: since when, and the event that is set when it arrives.
         self._expected: dict[str, tuple[float, asyncio.Event]] = {}
 
     def expect(self, name: str) -> None:
-        """Makes later names wait for this one's identity, until `judge` or `miss`."""
+        """Records that this name's identity is being read. Later names wait for it, until `judge` or `miss`."""
         self._expected.setdefault(name, (time.monotonic(), asyncio.Event()))
 
     def miss(self, name: str) -> None:
-        """Lets no name wait for this one any longer."""
+        """Ends the wait of later names for this name's identity."""
         if expected := self._expected.pop(name, None):
             expected[1].set()
 
     async def judge(self, name: str, identity: str) -> str | None:
-        """Records what a name leads to. Returns the name to which it has to leave its database, if there is one."""
+        """Records the identity of a name's database. Returns the other name that serves it instead, if any."""
         identities = self.identities
         is_new = identity != identities.of.get(name)
         if is_new:
@@ -49,7 +53,7 @@ class Twins:
         return twin
 
     def release(self, name: str, *, forget: bool = False) -> None:
-        """Records that a name has let go of its database, which another one may be waiting for."""
+        """Records that a name has disconnected, and has the first other name of that database checked again."""
         identities = self.identities
         identity = identities.of.get(name)
         identities.release(name)

@@ -29,7 +29,7 @@ from relay.text.commands import on_database
 
 
 class Answer(NamedTuple):
-    """What a database has said. One that never sleeps is not asked for its work, so it has no `details`."""
+    """A database's answer to a visit. A database that never sleeps is not asked for work, and has no `details`."""
 
     work: Work
     identity: str | None = None
@@ -40,7 +40,7 @@ _ALWAYS = Work(due_in_s=0.0, visit_in_s=math.inf)
 
 
 class _Known(NamedTuple):
-    """An answer without any work. It stands until `until_s`, as long as visit.sql returns the same `calm`."""
+    """A cached answer that found no work. It is valid until `until_s`, while visit.sql returns the same `calm`."""
 
     calm: str
     found: Visited
@@ -76,7 +76,7 @@ class Visitor:
         self.lookout = Lookout(process, section) if has_list and section.sleeps else None
 
     async def visit(self) -> Answer:
-        """Asks on a connection of its own, whose error says more than a pool's. Raises SchemaError."""
+        """Asks the database for work on a new connection, whose errors say more than a pool's. Raises SchemaError."""
         if not self._section.sleeps:
             await self._compare()
             return Answer(_ALWAYS)
@@ -110,7 +110,7 @@ class Visitor:
         return self._remember(visit, work, began_s)
 
     async def look(self, database: Database, *, waking: bool = False) -> Answer:
-        """Asks through the pool. `waking` is that of `Junction.held`."""
+        """Asks the database for its identity and its work through the pool. `waking` is passed to `Junction.held`."""
         if not self._section.sleeps:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
@@ -157,13 +157,15 @@ class Visitor:
             section.name, time.time() - took_s, every_s=section.visit_s, lag=self._process.visit_lag
         )
         if found.untidy and found.attended:
-            # By then the other replica has left its last sample, unless it has more work or has died.
+            # Another replica is doing the maintenance. By this time it has written its last sample, unless it has more
+            # work or has died.
             in_s = min(in_s, (section.sleep_after_s or 0.0) + ALIVE_S)
         due_in_s = math.inf if found.due_in_s is None else found.due_in_s
         later_s = [held_s for _, _, held_s in found.held or () if held_s > SOON_S]
         visit_in_s = min(in_s - took_s, due_in_s, *later_s)
         if self._process.until_idle and due_in_s > SOON_S:
-            # Later work is for the next run. Otherwise, of many databases, one would always be awake.
+            # Work that is due later is left to the next run. Otherwise one of many databases would always be awake, and
+            # the run would never end.
             visit_in_s = section.visit_s
         work = Work(due_in_s, visit_in_s, bool(found.held), found.untidy, found.attended)
         return Answer(work, found.identity, found)

@@ -29,7 +29,7 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class ChangePages(Pages):
-    """The dashboard's handlers."""
+    """The dashboard's pages that change or route many jobs."""
 
     async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
         """Shows what a change of the selected or matching jobs would do, with the form that does it."""

@@ -182,7 +182,7 @@ def listed(
 
 
 def troubled_first(databases: Iterable[DatabaseSummary]) -> list[DatabaseSummary]:
-    """Returns them by state, and then by name."""
+    """Returns the databases by state, and then by name."""
     return sorted(databases, key=lambda each: (STATES.index(each.state), each.name))
 
 

@@ -43,7 +43,7 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class DestinationApi(InDatabase):
-    """The API's handlers."""
+    """The API's handlers that pause, resume and test a destination."""
 
     async def pause(self, request: Request, body: Body) -> Response:
         """Stops every replica from sending to a destination."""
@@ -73,7 +73,7 @@ class DestinationApi(InDatabase):
 
 
 class DestinationPages(Pages):
-    """The dashboard's handlers."""
+    """The dashboard's pages that pause, resume and test a destination."""
 
     async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
         """Shows what a pause or resumption would do, with the form that does it."""

@@ -42,7 +42,7 @@ async def _by_key(service: AdminService, key: str) -> str | None:
 
 
 async def _by_endpoint(service: AdminService, name: str) -> str | None:
-    """A deleted endpoint has no page, but may still have jobs."""
+    """Returns the path of an endpoint's page, or that of its jobs if the endpoint was deleted; else None."""
     if not is_name(name):
         return None
     if service.has_endpoints:

@@ -40,6 +40,6 @@ def codes_by_destination(findings: Sequence[Finding]) -> dict[str, list[Code]]:
 
 
 def troubled_first(destinations: Sequence[DestinationView], findings: Sequence[Finding]) -> list[DestinationView]:
-    """Returns those with a critical finding, then those with a warning, then the others, each in their order."""
+    """Sorts destinations: those with a critical finding, then those with a warning, then the others."""
     ranks = {each.destination: each.level == "warning" for each in reversed(findings)}
     return sorted(destinations, key=lambda each: ranks.get(each.status.name, 2))

@@ -20,7 +20,10 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class Login:
-    """The login form has a session without a role, so that it carries a CSRF token like every other form."""
+    """The handlers of the login and the logout.
+
+    The login form has a session without a role, so that it carries a CSRF token like every other form.
+    """
 
     def __init__(self, guard: Guard, templating: Templating) -> None:
         self._guard = guard

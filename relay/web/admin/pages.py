@@ -63,7 +63,7 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class OutboxPages(Pages):
-    """The handlers."""
+    """The dashboard's pages about destinations, jobs, captures and the audit log."""
 
     async def overview(self, request: Request, session: Session) -> Response:
         """Shows what needs attention, every destination and the lanes that have waited longest."""

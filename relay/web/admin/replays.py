@@ -59,7 +59,7 @@ def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
 
 
 class ReplayApi(InDatabase):
-    """The API's handlers."""
+    """The API's handlers for replays."""
 
     async def list(self, _: Request, __: Role) -> Response:
         """Returns the newest replays."""
@@ -86,7 +86,7 @@ class ReplayApi(InDatabase):
 
 
 class ReplayPages(Pages):
-    """The dashboard's handlers."""
+    """The dashboard's pages for replays."""
 
     async def list(self, _: Request, session: Session) -> Response:
         """Shows the newest replays, and a form for a new one."""

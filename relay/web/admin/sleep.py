@@ -11,7 +11,10 @@ from relay.text.times import duration
 
 @dataclass(frozen=True, slots=True)
 class SleepView:
-    """A replica that lets its databases sleep. The first four take the name of one, which is "" for a single one."""
+    """The dashboard's access to a replica whose databases sleep.
+
+    `rest`, `gauges`, `sighting` and `wake` take the name of a database, which is "" for a single one.
+    """
 
     rest: Callable[[str], Rest | None]
     #: Returns the last sample. It leaves out those of the `configured` destinations that have no jobs.
@@ -19,7 +22,7 @@ class SleepView:
     sighting: Callable[[str], Sighting]
     wake: Callable[[str], object]
     configured: Collection[str]
-    #: Returns where the counts of a sample stop with so many destinations.
+    #: Returns the cap of a sample's counts, given the number of destinations.
     cap_of_each: Callable[[int], int]
 
 
@@ -38,7 +41,7 @@ class Resting:
 
 
 def asleep(sleeper: SleepView | None, name: str) -> Resting | None:
-    """Returns None unless the database sleeps."""
+    """Returns when a sleeping database was last visited and will be next; None if it does not sleep."""
     if sleeper is None or (rest := sleeper.rest(name)) is None or not rest.asleep:
         return None
     return Resting(rest.seen_age_s if math.isfinite(rest.seen_age_s) else None, max(0.0, rest.next_visit_s))

@@ -27,7 +27,7 @@ CONNECTIONS = 256
 
 
 class Portal:
-    """`application` serves the `pages`, each of which needs a session."""
+    """The portal as an ASGI `application`. `pages` are its routes that need a session."""
 
     def __init__(
         self, pool_of: PoolOf, policy: PortalPolicy, endpoints: EndpointPolicy, wake: Wake | None = None

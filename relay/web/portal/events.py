@@ -27,7 +27,7 @@ def _until(visit: Visit) -> datetime | timedelta | None:
 
 
 class EventPages(Pages):
-    """No page and no URL has a job's id; see `PortalKeys.hide`."""
+    """The portal's pages for events. No page and no URL has a job's id; see `PortalKeys.hide`."""
 
     def pages(self) -> list[Page]:
         """Returns the routes."""

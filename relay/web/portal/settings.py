@@ -17,7 +17,7 @@ from relay.web.portal.visit import Visit
 
 
 class SettingsPages(Pages):
-    """A form that is not saved comes back with its input, and says why."""
+    """The pages that add and change an endpoint. A refused form is shown again, with its input and why."""
 
     def pages(self) -> list[Page]:
         """Returns the routes. They must precede `/endpoints/{endpoint}`."""
@@ -71,7 +71,7 @@ class SettingsPages(Pages):
         error: InvalidFieldError | None = None,
         earlier: Endpoint | None = None,
     ) -> Response:
-        """`earlier` is the endpoint that this form has added before, with other fields."""
+        """Renders the form. `earlier` is the endpoint that this form has added before, with other fields."""
         topics = {each.name: each.description for each in await catalogue.topics(visit.pool)}
         # The application may have subscribed the endpoint to a pattern, which saving must not lose.
         patterns = {each: "All topics that begin like this." for each in form.topics if each.endswith(".*")}

@@ -11,7 +11,10 @@ _FREE_FOR_EACH_HELD = 4
 
 
 class Shares:
-    """A database holds at most a quarter as many `connections` as are free. A single one, named "", may hold all."""
+    """Counts the requests of each database. One may hold at most a quarter as many `connections` as are free.
+
+    A single database, named "", may hold all.
+    """
 
     def __init__(self, connections: int) -> None:
         self._free = connections

@@ -34,5 +34,8 @@ def unpacked(keys: PortalKeys, visit: Visit, text: str) -> Trial | None:
 
 
 def _context(visit: Visit) -> str:
-    """No `Visit.owner` has two NULs, so no page takes a result for a job's id or a cursor."""
+    """Returns the text that binds an encrypted result to one endpoint in one session.
+
+    It has two NULs, which no `Visit.owner` has. So no page can mistake a result for a job's id or a cursor.
+    """
     return f"test\0{visit.session.name}\0{visit.named['endpoint']}"

@@ -17,7 +17,7 @@ FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
 
 
 class Visit(NamedTuple):
-    """`named` has the parameters of the path, and `fields` those of the query or the form.
+    """One checked request. `named` has the parameters of its path, and `fields` those of its query or form.
 
     None of them names the tenant or the database. `database` is its name, or "" for a single one.
     """
@@ -38,7 +38,10 @@ class Visit(NamedTuple):
 
     @property
     def owner(self) -> str:
-        """Tells the tenant from all others, also from one with its name in another database. No tenant contains NUL."""
+        """A key for the tenant that also tells it from a tenant of the same name in another database.
+
+        Its separator is NUL, which no tenant contains.
+        """
         return f"{self.database}\0{self.tenant}" if self.database else self.tenant
 
     def field(self, name: str) -> str:

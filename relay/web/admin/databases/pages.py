@@ -50,7 +50,7 @@ def page_routes(services: Services, guard: Guard, templating: Templating) -> lis
 
 
 class DatabasesPages:
-    """The handlers."""
+    """The dashboard's pages about all databases."""
 
     def __init__(self, services: Services, guard: Guard, templating: Templating) -> None:
         self._services = services

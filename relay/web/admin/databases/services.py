@@ -60,7 +60,7 @@ class Services:
 
     @contextlib.asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
-        """Closes all connections at the end."""
+        """A context that closes all connections to the databases at its end."""
         async with self._pools.opened():
             try:
                 yield

@@ -34,7 +34,7 @@ _TESTS_AT_ONCE = 16
 
 
 class Handlers(InDatabase):
-    """The tenant comes from the path, except on the operator's routes."""
+    """The API's handlers for endpoints. The tenant comes from the path, except on the operator's routes."""
 
     def __init__(self) -> None:
         self._saving = Saving()

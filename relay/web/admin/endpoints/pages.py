@@ -35,7 +35,7 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class EndpointPages(Pages):
-    """The handlers."""
+    """The dashboard's pages about endpoints."""
 
     async def find(self, request: Request, session: Session) -> Response:
         """Shows a page of the endpoints that match."""
