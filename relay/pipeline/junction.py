@@ -15,6 +15,7 @@ from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import apply_resumes
 from relay.pipeline.slots import SharedSlots
+from relay.rules.flow.flow_control import State
 
 
 class Junction:
@@ -107,6 +108,16 @@ class Junction:
         """Lets the destinations send again that an operator has resumed; see `apply_resumes`."""
         for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
             self.dispatcher.reconsider(name)
+
+    def breakers(self, database: str) -> dict[str, tuple[State, float]]:
+        """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
+        now_s, found = time.monotonic(), {}
+        for name, each in self._backlogs.items():
+            flow = each.queue.flow_of(database, now_s)
+            if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
+                # The probe is for another database, so the breaker is as good as open for this one.
+                found[name] = ("open" if state == "half_open" else state, flow.wait_s(now_s))
+        return found
 
     def expects_call(self) -> bool:
         """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_call`."""
