@@ -111,7 +111,7 @@ class Junction:
 
     def breakers(self, database: str) -> dict[str, tuple[State, float]]:
         """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
-        now_s, found = time.monotonic(), {}
+        now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
         for name, each in self._backlogs.items():
             flow = each.queue.flow_of(database, now_s)
             if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
