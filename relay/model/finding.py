@@ -7,7 +7,13 @@ from typing import Literal, Self, get_args
 
 from relay.text.commands import on_database
 
-# Findings are shown in this order, so that a cause stands before its effects.
+# Findings are shown in the order of `Code`, so that a cause stands before its effects.
+_CriticalOfDestination = Literal[
+    "destination_failing", "destination_unregistered", "destination_unserved", "replicas_disagree"
+]
+_WarningOfDestination = Literal[
+    "destination_paused", "jobs_failing", "jobs_overdue", "jobs_expired", "dead_letters", "jobs_orphaned"
+]
 _Critical = Literal[
     "database_unavailable",
     "database_list_faulty",
@@ -15,21 +21,13 @@ _Critical = Literal[
     "no_replica",
     "replica_failing",
     "database_copy",
-    "destination_failing",
-    "destination_unregistered",
-    "destination_unserved",
-    "replicas_disagree",
+    _CriticalOfDestination,
     "capture_broken",
     "proxy_down",
     "endpoints_failing",
 ]
 _Warning = Literal[
-    "destination_paused",
-    "jobs_failing",
-    "jobs_overdue",
-    "jobs_expired",
-    "dead_letters",
-    "jobs_orphaned",
+    _WarningOfDestination,
     "jobs_unrouted",
     "capture_rows_unusable",
     "endpoints_unusable",
@@ -44,24 +42,11 @@ Level = Literal["critical", "warning"]
 LEVELS: Mapping[Code, Level] = {
     code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(Code)
 }
-#: The subject of these is a destination.
-OF_DESTINATION: frozenset[Code] = frozenset(
-    {
-        "destination_failing",
-        "destination_unregistered",
-        "destination_unserved",
-        "replicas_disagree",
-        "destination_paused",
-        "jobs_failing",
-        "jobs_overdue",
-        "jobs_expired",
-        "dead_letters",
-        "jobs_orphaned",
-    }
-)
-#: With these, no destination of a database gets a job.
+#: The codes whose subject is a destination.
+OF_DESTINATION: frozenset[Code] = frozenset(get_args(Literal[_CriticalOfDestination, _WarningOfDestination]))
+#: The codes that stop the deliveries to all destinations of a database.
 STOP_ALL: frozenset[Code] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
-#: Replicas report these about themselves, in each database that they serve.
+#: The codes that replicas report about themselves, in each database that they serve.
 OF_REPLICAS: frozenset[Code] = frozenset({"configuration_refused", "database_list_faulty"})
 _PLACES = {code: place for place, code in enumerate(LEVELS)}
 
@@ -92,7 +77,7 @@ class Finding:
         return self.subject if self.code in OF_DESTINATION else None
 
     def in_database(self, name: str) -> Self:
-        """Returns it with a remedy whose commands work on this one of several databases."""
+        """Returns the finding with `--database name` in the commands of its remedy."""
         return self if self.code in OF_REPLICAS else replace(self, remedy=on_database(self.remedy, name))
 
 
@@ -102,5 +87,5 @@ def finding(code: Code, subject: str, cause: str, remedy: str, since: datetime |
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
-    """Returns them in the order of `LEVELS`, and then by subject."""
+    """Returns the findings in the order of `LEVELS`, and then by subject."""
     return sorted(findings, key=lambda each: (_PLACES[each.code], each.subject))

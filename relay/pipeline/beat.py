@@ -9,7 +9,7 @@ from relay.database.store.clock import Clock
 from relay.database.store.fleet import Fleet
 from relay.model.endpoint import ALL_ENDPOINTS, ProxyFault
 from relay.model.fleet import Peer
-from relay.pipeline.queue import DestinationQueue
+from relay.pipeline.queue import DestinationQueue, apply_resumes
 from relay.rules.diagnosis.replica_findings import OWN_KEY
 from relay.rules.flow.fleet_rate_limit import BEAT_S, Share, Shares
 from relay.slices import slices
@@ -25,7 +25,7 @@ _TOLERANCE_S = 1.0
 
 
 class Beat:
-    """One statement every 5 s. It also refreshes the idle flag while this replica is `idle`.
+    """The loop "beat": it updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
 
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
@@ -73,7 +73,8 @@ class Beat:
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
         peers = await self._fleet.beat(state, idle=self._idle())
-        changed = self._share(self._shares.after_beat(sent_s, peers)) | self._end_waits(sent_s) | self._hold(peers)
+        changed = self._share(self._shares.after_beat(sent_s, peers))
+        changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
         for name in changed:
             self._on_change(name)
         if self._fleet.routing_failed:
@@ -99,7 +100,7 @@ class Beat:
         reported.until_s = began_s
 
     async def leave_breakers(self) -> None:
-        """Tells later runs which destinations fail or have asked for a wait, after the last beat."""
+        """Stores the open breakers and Retry-After waits in the database for later runs, after the last beat."""
         if breakers := {name: each for name, each in (await self._state()).items() if "breaker" in each}:
             await self._fleet.leave_state(breakers)
 
@@ -154,10 +155,3 @@ class Beat:
                     queues[name].flow.hold(now_s, wait_s, since_s=now_s - age_s)
                     held.add(name)
         return held
-
-    def _end_waits(self, sent_s: float) -> set[str]:
-        """Ends the waits that began before an operator's resume; returns their destinations."""
-        now_s, queues, resumed = time.monotonic(), self._queues(), self._fleet.resumed
-        return {
-            name for name, age_s in resumed.items() if name in queues and queues[name].resume(sent_s - age_s, now_s)
-        }

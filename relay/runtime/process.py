@@ -22,7 +22,6 @@ from relay.runtime.failure_log import FailureLog
 from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
-from relay.telemetry.tally import Tally
 
 # PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
 _NAME_BYTES = 50
@@ -43,31 +42,30 @@ class Process:
     ) -> None:
         #: Whether it is one of a series of runs, each of which ends when its databases sleep.
         self.until_idle = until_idle
-        #: A run sets it when its databases have said which destinations fail. None of them wakes before that.
+        #: With `--until-idle`, set once the databases have reported their failing destinations. No database wakes
+        #: before that.
         self.outages_known = asyncio.Event()
         #: Names the replica in leases; unique to this process.
         self.locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
         #: Names its connections to PostgreSQL.
         self.connection_name = f"relay {self.locked_by[-_NAME_BYTES:]}"
-        #: A reload replaces them, so a part copies only values of the sections that need a restart.
+        #: A reload replaces the settings. So other objects may copy only values of the sections that need a restart.
         self.settings = settings
         #: The databases that the settings name and list.
         self.directory = Directory(lambda: self.settings)
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
-        #: The names of the destinations that are skipped, because their configuration is invalid.
-        self.skipped: frozenset[str] = settings.destination_names() - self.destinations.keys()
-        #: What is wrong with this replica itself. It tells each database.
+        #: What is wrong with this replica itself. The replica writes these findings to each database.
         self.findings = OwnFindings()
         self.failure_log = FailureLog()
         self.senders = senders
-        #: With several databases, each has a tally of its own, and this one counts only lost events.
-        self.tally = Tally(self.destinations)
+        #: How many events about the relay could not be written, in all databases together.
+        self.events_lost = 0
         self.traces = otlp.traces(self.locked_by, continued=settings.tracing.attempts == "child")
         #: The section `endpoints` with its keys; None if it is absent.
         self.endpoint_policy = settings.resolved_endpoints()
         self.rng = random.Random()
-        #: How late this replica comes for its regular visits, if databases sleep.
+        #: A random number from 0 to 1 that shifts this replica's regular visits, if databases sleep.
         self.visit_lag = self.rng.random()
         #: Owns the task of every loop and of every delivery.
         self.group = asyncio.TaskGroup()
@@ -86,11 +84,16 @@ class Process:
         size = self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
         return Budgets(SharedSlots(rule), PayloadBudget(size))
 
+    @property
+    def skipped(self) -> frozenset[str]:
+        """The names of the destinations that are skipped, because their configuration is invalid."""
+        return self.settings.destination_names() - self.destinations.keys()
+
     def retention(self) -> RetentionSection:
         """The section `retention`, as of the last reload."""
         return self.settings.retention
 
     def report_lost_event(self, why: str) -> None:
         """Counts and logs an event about the relay that the database could not store."""
-        self.tally.events_lost += 1
+        self.events_lost += 1
         event(logging.ERROR, "event_lost", why=why)

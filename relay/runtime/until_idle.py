@@ -33,7 +33,8 @@ class Missed:
 class Summary:
     """What a run has done. `failed` counts attempts, and the other numbers count jobs.
 
-    `held` has the destinations whose breaker or Retry-After still lasts. `list_faults` are about `databases.listed`.
+    `held` has the destinations that are paused in any database, or whose breaker or Retry-After still lasts.
+    `list_faults` are about `databases.listed`.
     """
 
     ended: Ending
@@ -49,7 +50,10 @@ class Summary:
 
 
 def for_one_run(settings: Settings) -> Settings:
-    """Returns the settings of a run. It opens no port, since another run or a replica may have the same ones."""
+    """Returns the settings for `--until-idle`: databases sleep after half a second, and no port is opened.
+
+    Another run or a replica may be using the configured ports.
+    """
     return settings.model_copy(
         update={
             "database": settings.database.model_copy(update={"sleep_after_s": _SLEEP_AFTER_S}),
@@ -108,6 +112,8 @@ class UntilIdle:
         process, now_s = self._replica.process, time.monotonic()
         counts = [found for each in self._replica.served for found in (*each.tally.of.values(), each.tally.endpoints)]
         reclaimed = sum(each.reclaimed for each in counts)
+        paused = {name for each in self._replica.served for name in each.paused}
+        queues = process.junction.dispatcher.queues
         return Summary(
             ended=self._ended,
             duration_s=round(now_s - self._began_s, 3),
@@ -116,14 +122,17 @@ class UntilIdle:
             dead=sum(each.dead for each in counts),
             discarded=sum(sum(each.discarded.values()) for each in counts),
             reclaimed=reclaimed,
-            held=sorted(name for name, each in process.junction.dispatcher.queues.items() if each.flow.wait_s(now_s)),
+            held=sorted(name for name, each in queues.items() if name in paused or each.flow.wait_s(now_s)),
             missed=self._missed,
             list_faults=process.directory.faults,
         )
 
 
 def _missed(served: ServedDatabase) -> Missed | None:
-    """The jobs of a duplicate are sent under its other name."""
+    """Returns why the run could not serve a database; None if it could.
+
+    A duplicate is not missed, because its jobs are sent under its other name.
+    """
     if (failure := served.failure) is not None:
         return None if failure[0] == "duplicate" else Missed(served.name, *failure)
     return None if served.was_visited else Missed(served.name, "unreachable", "no answer within the time limit")

@@ -8,20 +8,20 @@ from relay.model.finding import Code, Finding, finding
 from relay.operator.findings.facts import Facts, NamedJobs
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, obstacle
-from relay.rules.diagnosis.fingerprints import ROLLOUT_S, described
+from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from relay.rules.diagnosis.ping_advice import remedy_for
-from relay.rules.flow.fleet_rate_limit import ALIVE_S
+from relay.rules.flow.fleet_rate_limit import ALIVE_S, first_request_s
 from relay.text.commands import shell_word
 from relay.text.counts import counted, some_of
-from relay.text.times import instant
+from relay.text.times import duration, instant
 
 #: A due job starts within seconds, and a first retry succeeds as soon. Sleep adds the time between two visits.
 LATE_S = 60.0
 #: For how long a single job may fail or hold up its entity while others are delivered.
 STUCK_S = 300.0
-# So many failures are no longer chance: of one job, or of several without a delivery since.
+# This many failures count as a problem: of one job, or of several jobs without a delivery since.
 _SEVERAL = 3
-# Among deliveries, failures count if they are so many in 5 minutes, and such a share of the attempts.
+# While other jobs are delivered, failures count if 5 minutes have this many, and this share of the attempts.
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
 _SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
@@ -47,7 +47,10 @@ def last_error(destination: DestinationStatus, facts: Facts) -> LastError | None
 
 
 class _Rule:
-    """One destination. Of the reasons for which its jobs wait, it reports the first, which explains the others."""
+    """Finds the findings of one destination.
+
+    Of the reasons for which its jobs wait, it reports only the first, which explains the others.
+    """
 
     def __init__(self, destination: DestinationStatus, status: Status, facts: Facts) -> None:
         self._it, self._status, self._facts = destination, status, facts
@@ -100,9 +103,9 @@ class _Rule:
         return self._found("destination_unserved", "no replica has it configured", remedy, self._due_since())
 
     def _failing(self) -> Finding | None:
-        """No attempt has succeeded since the last failures, and jobs are affected."""
+        """Reports a destination at which no attempt has succeeded since the last failures, if jobs are affected."""
         it, row = self._it, self._row
-        # Another database's job may have caused either.
+        # A job of another database may have opened the breaker, or got the Retry-After.
         is_open = it.condition is not None and (it.condition.breaker == "open" or it.condition.wait_s >= LATE_S)
         has_failed = it.failing_since is not None or (row is not None and row.failing)
         # After a failure that is not charged, such as that of a token, a job counts as scheduled.
@@ -144,7 +147,7 @@ class _Rule:
         return (it.failing_since - first).total_seconds() > ALIVE_S
 
     def _some_failing(self) -> Finding | None:
-        """Other jobs are delivered."""
+        """Reports jobs that keep failing while other jobs of the destination are delivered."""
         jobs, traffic = self._jobs, self._it.last_5_min
         if jobs.failing_id is None:
             return None
@@ -188,6 +191,13 @@ class _Rule:
         condition = self._it.condition
         if condition is not None and condition.breaker != "closed":
             return f"wait for the receiver, or end that wait with `relay resume {self._name} --now`"
+        # The database does not record whether its visits are runs, nor their time limit.
+        if self._facts.visit_s is not None and (total := self._facts.expected.rate_totals.get(self._it.name)):
+            return (
+                "raise `rate_per_s_total` if the receiver can take more; under that limit, `relay run --until-idle` "
+                f"sends nothing in its first {duration(first_request_s(total))}, so runs need a longer `--time-limit`, "
+                "or `rate_per_s` instead"
+            )
         if condition is not None and condition.limit:
             return "raise that limit if the receiver can take more, or wait"
         return _ASLEEP if self._status.asleep else _SLOW if self._it.running else _IDLE
@@ -222,7 +232,7 @@ class _Rule:
         return self._found("dead_letters", cause, remedy, jobs.dead_since)
 
     def _outdated(self) -> Finding | None:
-        """The registry lacks topics of this configuration, and no rollout explains that."""
+        """Reports a destination that is retired or lacks topics of this configuration, unless a rollout explains it."""
         row, expected = self._row, self._facts.expected
         if row is None or (topics := expected.topics.get(self._it.name)) is None:
             return None
@@ -238,5 +248,13 @@ class _Rule:
     def _disagreement(self) -> Finding | None:
         if (found := self._it.disagreement) is None:
             return None
-        cause, _, remedy = described(found).rpartition(": ")
+        what = " and ".join({"url": "URLs", "secrets": "signing secrets"}[each] for each in found.about)
+        groups = " against ".join(", ".join(group) for group in found.groups)
+        cause = (
+            f"replicas have had different {what} for {duration(found.for_s)} ({groups}), and each job goes to "
+            "whichever claims it"
+        )
+        remedy = "give them one configuration, stop those that do not belong here, or use two destination names"
+        if "url" in found.about:
+            remedy += " (a cloud identity, and the use of `body`, count as parts of the URL)"
         return self._found("replicas_disagree", cause, remedy, self._facts.before(found.for_s))
