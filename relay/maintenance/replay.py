@@ -11,7 +11,7 @@ from relay.database.store import lanes
 from relay.database.store.bisect import bisect
 from relay.model.notification import Command
 
-# How often a replica looks for new replays. NOTIFY tells it earlier.
+# How often a replica looks for new replays. NOTIFY tells it at once, and without that the next beat does.
 _IDLE_S = 60.0
 # The pause between two steps of a replay, so that it leaves most of the database's time to deliveries.
 _PAUSE_S = 0.05

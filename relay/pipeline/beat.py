@@ -9,6 +9,7 @@ from relay.database.store.clock import Clock
 from relay.database.store.fleet import Fleet
 from relay.model.endpoint import ALL_ENDPOINTS, ProxyFault
 from relay.model.fleet import Peer
+from relay.model.loop import LoopName
 from relay.pipeline.queue import DestinationQueue, apply_resumes
 from relay.rules.diagnosis.replica_findings import OWN_KEY
 from relay.rules.flow.fleet_rate_limit import BEAT_S, Share, Shares
@@ -28,10 +29,9 @@ class Beat:
     """The loop "beat": it updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
 
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
-    changed, `on_routing_failure` when jobs wait for a replica to route them, `on_expiring` when jobs have an
-    `expires_at`, and `clock` has the database's time. `database` is its name, if there are several. `proxy_fault`
-    returns why the proxy of the endpoints does not work, and `own_findings` what else is wrong with this replica. No
-    fingerprint is computed before `fingerprint_after_s`.
+    changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `database` is its
+    name, if there are several. `proxy_fault` returns why the proxy of the endpoints does not work, and `own_findings`
+    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`.
     """
 
     def __init__(
@@ -40,8 +40,7 @@ class Beat:
         *,
         queues: Callable[[], Mapping[str, DestinationQueue]],
         on_change: Callable[[str], None],
-        on_routing_failure: Callable[[], None],
-        on_expiring: Callable[[], None],
+        wake: Callable[[LoopName], None],
         idle: Callable[[], bool],
         clock: Clock,
         database: str = "",
@@ -53,8 +52,7 @@ class Beat:
         self._shares = Shares(fleet.name)
         self._queues = queues
         self._on_change = on_change
-        self._on_routing_failure = on_routing_failure
-        self._on_expiring = on_expiring
+        self._wake = wake
         self._idle = idle
         self._clock = clock
         self._database = database
@@ -77,10 +75,8 @@ class Beat:
         changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
         for name in changed:
             self._on_change(name)
-        if self._fleet.routing_failed:
-            self._on_routing_failure()
-        if self._fleet.expiring:
-            self._on_expiring()
+        for loop in self._fleet.due:
+            self._wake(loop)
         await self.report()
         if sent_s >= self._fingerprint_from_s:
             await self._fingerprint()

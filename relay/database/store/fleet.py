@@ -10,6 +10,7 @@ from relay.database.store.fingerprints import Fingerprints
 from relay.database.store.rows import as_jsonb
 from relay.model.destination import Destination
 from relay.model.fleet import Peer, Reported
+from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 
 
@@ -27,6 +28,13 @@ class _BeatRow(NamedTuple):
     idle: int | None
     routing_failed: bool
     expiring: bool
+    replaying: bool
+
+    @property
+    def due(self) -> list[LoopName]:
+        """The maintenance loops that have work."""
+        found = {LoopName.ROUTE: self.routing_failed, LoopName.EXPIRE: self.expiring, LoopName.REPLAY: self.replaying}
+        return [name for name, has_work in found.items() if has_work]
 
 
 class Fleet:
@@ -42,10 +50,8 @@ class Fleet:
         self._started_s = time.monotonic()
         #: How many seconds before the last beat an operator ended all waits for a destination.
         self.resumed: Mapping[str, float] = {}
-        #: Whether jobs waited for a replica to route them, as of the last beat.
-        self.routing_failed = False
-        #: Whether jobs with an `expires_at` were to be checked, as of the last beat.
-        self.expiring = False
+        #: The maintenance loops for which the last beat has found work.
+        self.due: list[LoopName] = []
         self._fingerprints = Fingerprints()
         # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
         self._stored: object = None
@@ -77,8 +83,7 @@ class Fleet:
         own = next((row for row in found if row.name == self.name), None)
         self._to_compare = own.to_compare if own else ()
         self.resumed = (own.resumed or {}) if own else {}
-        self.routing_failed = own is not None and own.routing_failed
-        self.expiring = own is not None and own.expiring
+        self.due = own.due if own else []
         self._alone = len(found) < 2
         return [Peer(row.name, row.knows, row.rate_totals, row.held or {}, row.held_since or {}) for row in found]
 

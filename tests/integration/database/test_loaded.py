@@ -8,6 +8,7 @@ from relay.database.connection.pool import Database
 from relay.database.schema.unchecked import unchecked_problems
 from relay.database.store.fleet import Fleet
 from relay.maintenance.routing import Router
+from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.operator.bulk.route import Routed, route
 from tests.integration.schema.rows import column, insert, rows, subscribe, value
@@ -86,7 +87,7 @@ async def test_a_replica_routes_jobs_that_fired_no_trigger_in_their_order(connec
     await without_triggers(connection, by_topic(450))
     fleet = Fleet(pool, ServedDestinations([]), name="pod-1")
     await fleet.beat({}, idle=False)
-    assert fleet.routing_failed
+    assert LoopName.ROUTE in fleet.due
     router = Router(pool, actor="pod-1")
     while await router.step() == 0:
         pass

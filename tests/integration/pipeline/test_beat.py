@@ -32,6 +32,7 @@ class Replica:
     rate_per_s_total: float | None = None
     queues: dict[str, DestinationQueue] = field(default_factory=dict)
     changed: list[str] = field(default_factory=list)
+    woken: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         destinations = [Destination(name, "", rate_per_s_total=self.rate_per_s_total) for name in NAMES]
@@ -40,8 +41,7 @@ class Replica:
             Fleet(self.connections, ServedDestinations(destinations), name=self.name),
             queues=lambda: self.queues,
             on_change=self.changed.append,
-            on_routing_failure=lambda: None,
-            on_expiring=lambda: None,
+            wake=self.woken.append,
             idle=lambda: False,
             clock=Clock(),
         )
@@ -198,3 +198,17 @@ async def test_every_destination_that_waits_for_the_budget_is_published(
     states = (await value(connection, "SELECT state FROM outbox.replica")).values()
     assert [each["short_of"] for each in states] == ["connections"] * 600
     assert sum("error" in each for each in states) == 500
+
+
+async def test_a_beat_tells_of_a_replay_that_no_notify_has_announced(
+    connections: Database, connection: Connection
+) -> None:
+    one = Replica(connections, "one")
+    await one.beat.step()
+    assert one.woken == []
+    await connection.execute(
+        "INSERT INTO outbox.replay (destination, since, until, rate_per_s, actor, collected_up_to) "
+        "VALUES ('shop', now(), now(), 1, 'test', now())"
+    )
+    await one.beat.step()
+    assert one.woken == ["replay"]

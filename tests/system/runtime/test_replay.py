@@ -20,8 +20,7 @@ async def test_a_replay_sends_delivered_jobs_once_more(
     assert counted.output.startswith("3 jobs of 1 entity would be sent to shop again, delivered from ")
     started = await installation.command("replay", "--destination", "shop", "--why", "it was restored", "--yes")
     assert started.output.startswith("replay 1 to shop is ")
-    # Without NOTIFY, as behind a pooler, a replica looks for replays once a minute.
-    again = (await receiver.wait_until(lambda arrivals: len(arrivals) >= 6, timeout_s=90))[3:]
+    again = (await receiver.wait_until(lambda arrivals: len(arrivals) >= 6))[3:]
     assert [(each.sequence, each.headers.get("Relay-Redrive")) for each in again] == [(n, "true") for n in (1, 2, 3)]
     await until(connection, "SELECT ended_at IS NOT NULL FROM outbox.replay")
     [shown] = (await installation.command("replay", "list", "--json")).output.splitlines()

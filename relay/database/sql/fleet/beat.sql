@@ -1,9 +1,11 @@
 -- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
 -- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
 --
--- `knows` is whether that replica has read this one's row; see relay/rules/flow/fleet_rate_limit.py. `held` has the end of each wait
--- that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in seconds since the
--- epoch. `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
+-- `knows` is whether that replica has read this one's row; see relay/rules/flow/fleet_rate_limit.py. `held` has the end
+-- of each wait that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in seconds
+-- since the epoch.
+--
+-- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
 -- 15 s after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they began.
 --
 -- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
@@ -11,12 +13,12 @@
 --
 -- It also ends the pauses whose time is over (pause_set.sql) and wakes the replicas for these destinations (wake.sql).
 -- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql has
--- work, and `expiring` that check_expiry.sql may have. They are read here, so that an idle replica needs no statement for
--- them.
+-- work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. They are read here, so that
+-- an idle replica needs no statement for them.
 --
 -- locks   this replica's row, which no other session locks; destinations, SKIP LOCKED.
--- index   replica_pkey; destination_pkey; expiry_pkey and job_due from their ends, where no deleted rows lie. The
---         update changes no index (HOT).
+-- index   replica_pkey; destination_pkey; replay_running; expiry_pkey and job_due from their ends, where no deleted
+--         rows lie. The update changes no index (HOT).
 -- order   name.
 WITH beat AS (
     UPDATE outbox.replica r
@@ -71,7 +73,8 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
        (SELECT f.value FROM flag f) AS idle,
        EXISTS (SELECT FROM outbox.routing_failure)
        OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL) AS routing_failed,
-       (SELECT max(e.check_at) FROM outbox.expiry e) IS NOT NULL AS expiring
+       (SELECT max(e.check_at) FROM outbox.expiry e) IS NOT NULL AS expiring,
+       EXISTS (SELECT FROM outbox.replay p WHERE p.ended_at IS NULL) AS replaying
   FROM beat b
   JOIN outbox.replica r ON r.seen_at > now() - interval '15 s'
  ORDER BY r.name
