@@ -18,6 +18,7 @@ _LONGEST_S = 35.0
 _PATIENCE_S = 60.0
 # If commands wake no database, the next wake request comes when a replica's row would no longer count as alive.
 _SLEPT_THROUGH_S = 16.0
+_TRIES = 4
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 
@@ -146,7 +147,11 @@ class Standing:
             arguments = [word.format(name=incident.name) for word in words]
             # These two work on all databases at once.
             for member in [None] if words[0] in {"resume", "sync"} else affected:
-                if not await site.operators.command(member, *arguments, wakes=False):
+                # A command skips a job that a replica claims at that moment, and says to try again.
+                for _ in range(_TRIES):
+                    if await site.operators.command(member, *arguments, wakes=False):
+                        break
+                else:
                     verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
 
     async def judge_all_clear(self, verdict: Verdict) -> None:
