@@ -115,7 +115,7 @@ class Loop:
         return pause_s
 
     def _note_failure(self, error: Exception) -> bool:
-        """Returns whether the previous step did not fail in the same way."""
+        """Records a failed step. Returns False if the previous step failed with the same message."""
         before, why = self.failure, _first_line(error)
         self.failure = before[0] if before else time.monotonic(), why
         return before is None or before[1] != why

@@ -129,12 +129,12 @@ class Replica:
 
     @property
     def served(self) -> Collection[ServedDatabase]:
-        """Its databases."""
+        """The databases of this replica."""
         return self._databases.by_name.values()
 
     @property
     def has_list(self) -> bool:
-        """Whether the listed databases are among them, or their list has a fault."""
+        """Whether the replica has tried to read the list of databases, with or without success."""
         return self._databases.has_list
 
     # What the health probes, the metrics and the dashboard read
@@ -174,7 +174,7 @@ class Replica:
 
     @property
     def loops(self) -> Sequence[Loop]:
-        """The loops without which the replica is not ready: none of those of several databases."""
+        """The loops that decide whether the replica is ready. With several databases, only the process's own count."""
         outbox = self._single and self._single.outbox
         return [*(outbox.loops if outbox else ()), *self.process.loops]
 

@@ -22,7 +22,7 @@ _SAMPLE_S = 1.0
 
 
 async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
-    """Ends its loops and their `tasks`. Open requests may finish within the drain; then they are cut off."""
+    """Stops an outbox and cancels its `tasks`. Open requests may finish within the drain; then they are cut off."""
     began_s = time.monotonic()
     drain_s, settle_s = process.settings.stop_times()
     outbox.stop()

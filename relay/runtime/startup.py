@@ -28,7 +28,10 @@ _WARM_UP_S = 15.0
 
 
 def log_token_faults() -> None:
-    """Logs when the cloud begins to give no tokens, which is usually long before a connection lacks one."""
+    """Installs a callback that logs when the cloud stops issuing database tokens.
+
+    That is usually long before a connection lacks a token.
+    """
 
     def log(provider: str, why: str) -> None:
         event(logging.WARNING, "database_token_failed", provider=provider, why=why)

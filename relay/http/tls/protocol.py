@@ -137,7 +137,10 @@ class Secured(asyncio.Protocol, asyncio.Transport):
         self._above.resume_writing()
 
     def _suspend_sessions(self) -> None:
-        """The connection ends. If the peer was offered a session and has not answered, that may be the cause."""
+        """Stop offering sessions to the peer if it was offered one and closed without an answer.
+
+        The session may have been the cause.
+        """
         if self._offered is not None and not self._answered:
             self._handshakes.sessions.suspend(self._peer)
 

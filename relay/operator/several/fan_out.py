@@ -95,7 +95,10 @@ class FanOut(Generic[T]):
         return {name: self._outcomes[name] for name in self._members}
 
     async def _visit(self, section: DatabaseSection, before: asyncio.Event, named: asyncio.Event) -> None:
-        """`before` is set when the earlier databases have taken their identities, and `named` when this one has."""
+        """Identifies one database, and runs the work on it unless it is a duplicate.
+
+        `before` is set when the earlier databases have been identified, and `named` when this one has.
+        """
         try:
             identity = await self._identity(section)
         except RelayError as error:
@@ -142,7 +145,10 @@ class FanOut(Generic[T]):
 
 
 def _explained(error: Exception) -> RelayError:
-    """Also for an error that the relay does not expect, such as that of a user's trigger: it must stop no others."""
+    """Returns any error of the driver as a sentence, also an unexpected one such as that of a user's trigger.
+
+    An error in one database must not stop the work on the others.
+    """
     try:
         return explained(error)
     except ERRORS:

@@ -62,7 +62,10 @@ class Pools:
 
     @contextlib.asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
-        """Closes the pool of a database that leaves, so that it can be dropped, and all pools at the end."""
+        """A context that closes all pools at its end, and earlier the pool of a database that leaves the list.
+
+        That database can then be dropped.
+        """
         try:
             async with running(self._prune(), "pools"):
                 yield

@@ -211,7 +211,10 @@ class EndpointScout:
         return loaded
 
     def _want_all(self, names: Iterable[str]) -> None:
-        """Unlike a NOTIFY, polls and walks repeat a job until it is claimed, so they need not widen a claim."""
+        """Claims for the endpoints that a poll or a walk has found, or has them loaded.
+
+        Unlike a NOTIFY, polls and walks report a job until it is claimed, so the claim need not search further back.
+        """
         for name in names:
             if name in self._cache:
                 self._claims.wake(name)

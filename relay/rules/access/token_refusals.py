@@ -1,4 +1,4 @@
-"""When a receiver's refusal of a token is worth a new one. Providers count tokens: Auth0 may allow 1,000 a month."""
+"""Decides when to fetch a new token after a receiver has refused one. Auth0 may allow only 1,000 a month."""
 
 import math
 

@@ -66,7 +66,7 @@ class Load(NamedTuple):
 
 
 class Serving:
-    """The state machine above. `now_s` is any monotonic clock in seconds, and never decreases.
+    """The state machine of one database. `now_s` is any monotonic clock in seconds, and never decreases.
 
     For `grace_s` seconds, a database that does not answer may be starting, as a serverless one does. Maintenance
     alone keeps it awake for at most `tidying_s`.
@@ -89,7 +89,7 @@ class Serving:
         self.stopped = False
         #: When the next visit, or the next try after a failure, is due.
         self.next_s = -math.inf
-        #: Until when the replica has not been late with a look. It lies ahead while the database sleeps.
+        #: The time up to which no check for work is overdue. While the database sleeps, it is that of the next visit.
         self.looked_s = -math.inf
         self._name, self._server = name, server
         self._visit_s, self._grace_s, self._tidying_s = visit_s, grace_s, tidying_s
@@ -110,11 +110,11 @@ class Serving:
     # What may happen in any state
 
     def ask(self, now_s: float) -> None:
-        """Takes a wake request."""
+        """Records a wake request."""
         self._need, self.looked_s = Need.ASKED, min(self.looked_s, now_s)
 
     def call(self) -> None:
-        """Takes the news that a destination which has held back jobs of this database has room for one."""
+        """Records that a destination which has held back jobs of this database now has room for one."""
         self._need = min(self._need, Need.SPARE)
 
     def doubt(self, now_s: float) -> None:
@@ -122,7 +122,7 @@ class Serving:
         self._in_doubt, self.looked_s = True, min(self.looked_s, now_s)
 
     def stop(self) -> None:
-        """Leads to the state ended."""
+        """Begins the stop, after which `advance` reaches the state ended."""
         self.stopped = True
         if self.state == "awake":
             self.state = "draining"
@@ -158,7 +158,7 @@ class Serving:
 
     @property
     def knows_of_work(self) -> bool:
-        """Whether another replica should look at the database if this one stops."""
+        """Whether the database has or may have work, so that a stopping replica should wake another for it."""
         last = self._answer
         expected = self._failing_since_s is not None if last is None else last.held or last.due_in_s < math.inf
         return expected or min(self._need, self._asking) <= Need.DUE
@@ -195,12 +195,16 @@ class Serving:
 
     @property
     def _time_s(self) -> float:
-        """A wake request shortens the pause after a failure, but many of them must not make the database busy."""
+        """When the next visit or try is due.
+
+        A wake request shortens the pause after a failure, but only to `_SHORT_PAUSE_S`, so that many requests do not
+        keep the database busy.
+        """
         asked = self.state == "refused" and self._need is Need.ASKED
         return min(self.next_s, self._paused_s + _SHORT_PAUSE_S) if asked else self.next_s
 
     def wait_s(self, now_s: float) -> float:
-        """For how long time alone changes nothing."""
+        """The seconds for which the caller may wait, unless an event comes first."""
         if self.state == "awake":
             return CHECK_S if self.sleeps else self._identified_s + _IDENTITY_S - now_s
         has_timer = self.state in {"asleep", "refused"} or (self.state == "queued" and self._need is Need.SPARE)
@@ -223,13 +227,16 @@ class Serving:
         return self.state == "opening" and not self._has_just_answered and self._server.awake.wanted(now_s)
 
     def visited(self, now_s: float, work: Work) -> None:
-        """Takes the answer of a visit."""
+        """Records the answer of a visit, and queues the database for waking if it has work."""
         self._keep_need(now_s, work)
         self.closed(now_s)
         self._has_just_answered = self.state == "queued"
 
     def should_wake(self, now_s: float, work: Work) -> bool:
-        """Takes the answer in the state opening. If it returns True, `opened` or `fail` must follow."""
+        """Records the answer in the state opening, and returns whether the database should wake.
+
+        After True, the caller must call `opened` or `fail`.
+        """
         # Requests tend to repeat, and each would need a new connection if the database were left to another replica.
         untidy = work.untidy and (self._asking is Need.ASKED or not work.attended)
         may_tidy = self._asking is Need.SPARE or not self._server.awake.pressed(now_s)
@@ -241,7 +248,7 @@ class Serving:
         return False
 
     def drained(self, now_s: float, work: Work) -> None:
-        """Takes the answer that follows the last outcome, and so includes every retry."""
+        """Records the last answer before the database sleeps. It follows the last outcome, so it has every retry."""
         if work.due_in_s <= 0:
             self._need = min(self._need, self._asking, self._need_after_turn)
         self._plan(now_s, work)
@@ -286,7 +293,7 @@ class Serving:
     # While it is awake
 
     def opened(self, now_s: float) -> None:
-        """Records that the replica can claim."""
+        """Records that the outbox is built, so that the database is awake."""
         self.state = "draining" if self.stopped else "awake"
         self._answer, self._asking, self._need_after_turn = Work(0.0, 0.0), Need.NONE, Need.DUE
         self.looked_s = min(self.looked_s, now_s)
@@ -297,13 +304,13 @@ class Serving:
             self._server.release(self._name, now_s)
 
     def needs_identity(self, now_s: float) -> bool:
-        """Whether to ask the database which one it is. True counts as that question."""
+        """Whether to read the database's identity now. After True, the next time counts from this call."""
         if needed := self._in_doubt or now_s - self._identified_s >= _IDENTITY_S:
             self._in_doubt, self._identified_s = False, now_s
         return needed
 
     def lacks_identity(self, now_s: float) -> None:
-        """Records that this question has failed. The database stays awake, since outcomes may wait for it."""
+        """Records that the identity could not be read. The database stays awake, since outcomes may wait."""
         self._identified_s = now_s + _USUAL_PAUSE_S - _IDENTITY_S
 
     def check(self, now_s: float, load: Load) -> bool:
@@ -318,7 +325,7 @@ class Serving:
         return now_s >= self._look_s and (self._is_idle(now_s, load) or self._should_yield(now_s, load))
 
     def checked(self, now_s: float, work: Work, load: Load) -> bool:
-        """Takes that answer. Returns whether it has found work."""
+        """Records the answer that `check` has asked for, and may end the turn. Returns whether there is work."""
         wanted = self._server.awake.wanted(now_s)
         if work.due_in_s <= (SOON_S if wanted else max(SOON_S, self._activity.sleep_after_s)):
             self._activity.note(now_s)
@@ -347,7 +354,7 @@ class Serving:
         return is_tidy and self._activity.has_ended(now_s, wanted=self._server.awake.wanted(now_s))
 
     def _should_yield(self, now_s: float, load: Load) -> bool:
-        """Whether it may only be waiting for a destination, while another database could send."""
+        """Whether the database may only be waiting for a destination, while another database could send."""
         stalls = not load.respite_s and self._advance.has_ended(now_s, wanted=True)
         return stalls and self._server.awake.pressed(now_s) and load.is_held_back()
 

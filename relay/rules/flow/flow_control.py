@@ -50,7 +50,7 @@ LONGEST_OPEN_S = 60.0
 OPEN_JITTER = 0.25
 RETRIES_SHARE = 0.75
 SHORTAGE_S = 1.0
-# A slot that stays taken for so long is not worth a database's waiting awake.
+# If slots stay taken for this many seconds, a database should sleep rather than wait for one.
 SLOW_S = 0.5
 
 
@@ -71,7 +71,10 @@ def signal(result: Result) -> Signal:
 
 
 class FlowControl:
-    """The state machine above. Not thread-safe. `now_s` is any monotonic clock in seconds, and never decreases."""
+    """The state machine of one destination. Not thread-safe.
+
+    `now_s` is any monotonic clock in seconds, and never decreases.
+    """
 
     def __init__(
         self, max_in_flight: int, rate_per_s: float | None = None, retry_after_cap_s: float = 86_400.0
@@ -103,7 +106,7 @@ class FlowControl:
         self._short_window = 0
 
     def configure(self, max_in_flight: int, rate_per_s: float | None, retry_after_cap_s: float, now_s: float) -> None:
-        """Takes other limits in the same state. Jobs in flight beyond them finish first. A lower cap ends a hold."""
+        """Applies new limits, and keeps the state. Jobs in flight beyond them finish. A lower cap ends a hold."""
         full = self._window == self._max_in_flight
         self._limit(max_in_flight, rate_per_s, retry_after_cap_s, now_s)
         self._window = max_in_flight if full else min(self._window, max_in_flight)
@@ -194,7 +197,7 @@ class FlowControl:
         return limited and (backlog or not self.free_alone(now_s, retry=retry))
 
     def is_moving(self, now_s: float) -> bool:
-        """Whether a slot has lately become free."""
+        """Whether a slot has become free within the last SLOW_S seconds."""
         return now_s - self.moved_s < SLOW_S
 
     def is_short(self, now_s: float) -> bool:

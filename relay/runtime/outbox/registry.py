@@ -26,7 +26,7 @@ _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.5, 15.0
 class RegistryKeeper:
     """The loop "registry". It calls `on_synced` after it has changed the registry.
 
-    Unless it `syncs`, it only reports. It rests while the settings are those that were `compared` before.
+    Without `syncs`, it only logs differences. It does nothing until the settings differ from `compared`.
     """
 
     def __init__(

@@ -59,7 +59,10 @@ class Terms(NamedTuple):
 
 
 class ServedDatabase:
-    """Has an `outbox` whenever the database can be used and has work. Any thread may read its properties."""
+    """One database of a replica. It has an `outbox` whenever the database can be used and has work.
+
+    Any thread may read its properties.
+    """
 
     def __init__(self, process: Process, section: DatabaseSection, terms: Terms, server: Server, twins: Twins) -> None:
         self.name, self.section, self.tally = section.name, section, terms.tally
@@ -67,7 +70,7 @@ class ServedDatabase:
         #: The counters of the outboxes that have ended; see `Outbox.counts`.
         self.counts = Counter[str]()
         self.joined_s = time.monotonic()
-        #: Set once it has first been awake, asleep or refused.
+        #: Set once the first try has ended: the database is awake, asleep or refused.
         self.tried = asyncio.Event()
         self.machine = Serving(
             self.name,
@@ -117,7 +120,7 @@ class ServedDatabase:
 
     @property
     def rest(self) -> Rest:
-        """Whether it sleeps, and when it is seen."""
+        """Whether the database sleeps, when it was last visited, and when the next visit is due."""
         now_s, outbox = time.monotonic(), self.outbox
         seen_s = max(self._visitor.seen_s, outbox.looked_s if outbox else -math.inf)
         return Rest(self.condition == "asleep", now_s - seen_s, max(0.0, self.machine.next_s - now_s))
@@ -130,7 +133,7 @@ class ServedDatabase:
 
     @property
     def sighting(self) -> Sighting:
-        """What the replica last found in it, for the time that it sleeps."""
+        """The findings and sampled jobs of the last visit, which the dashboard shows while the database sleeps."""
         identities, lookout = self._twins.identities, self._visitor.lookout
         if self.condition == "duplicate" and self.name in identities.of:
             return Sighting(twin=identities.twin_of(self.name))
@@ -163,7 +166,7 @@ class ServedDatabase:
         self.go_on()
 
     def doubt(self) -> None:
-        """See `Serving.doubt`."""
+        """Has the database checked again, because its last answer may be outdated; see `Serving.doubt`."""
         self.machine.doubt(time.monotonic())
         self.go_on()
 
@@ -175,7 +178,7 @@ class ServedDatabase:
             self.doubt()
 
     def go_on(self) -> None:
-        """Lets the machine advance, for example since it has been given a place."""
+        """Wakes `run`, so that it advances the state machine, for example after the database was given a place."""
         self._changed.set()
 
     def stop(self, *, cut_off: bool = False) -> None:
@@ -237,7 +240,7 @@ class ServedDatabase:
         self.machine.closed(time.monotonic())
 
     async def _open(self, stack: contextlib.AsyncExitStack) -> None:
-        """Asks through the connection that the first claim will use, and builds an outbox if there is work."""
+        """Opens the pool and asks for work. If there is any, builds an outbox whose first claim uses the connection."""
         database = await stack.enter_async_context(outbox_pool(self._process, self.section))
         schema = judge(list(await database.fetch("migrations", {})), known_migrations())
         refuse_unusable(schema, self.name)
@@ -320,7 +323,10 @@ class ServedDatabase:
             self._fail(None)
 
     async def _ask_again(self, outbox: Outbox) -> None:
-        """Runs after the last outcome is written. The reports come first, since one may insert an event."""
+        """Asks for work once more before the database sleeps, after the last outcome is written.
+
+        The reports are written first, since one may insert an event.
+        """
         await outbox.pipeline.configured.beat.report()
         if self._process.until_idle:
             await outbox.pipeline.configured.beat.leave_breakers()
@@ -372,7 +378,10 @@ class ServedDatabase:
         return False
 
     async def _has_room(self, database: Database, databases: int) -> bool:
-        """The first database at a server always has."""
+        """Whether the server has connections left for this database. If not, records the refusal.
+
+        The first database at a server is never refused.
+        """
         section, process = self.section, self._process
         if databases == 1 or section.connection_reserve == 0:
             return True

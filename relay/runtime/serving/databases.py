@@ -57,7 +57,7 @@ class ServedDatabases:
             each.stop(cut_off=cut_off)
 
     async def ended(self) -> None:
-        """Waits until all have let go, after `stop`."""
+        """Waits until all databases have disconnected, after `stop`."""
         await asyncio.gather(*self._tasks.values())
         await cancel(list(self._departures))
 
@@ -93,7 +93,8 @@ class ServedDatabases:
             for name, each in self.by_name.items():
                 if name not in wanted or wanted[name].place != each.section.place:
                     each.stop()
-        # A name is served once at a time, so one that has moved or returned starts when it has let go.
+        # A name has one ServedDatabase at a time. If it has moved or returned, the new one starts after the old one has
+        # ended.
         new = {name: self._new(section) for name, section in wanted.items() if name not in self.by_name}
         self.by_name = {**self.by_name, **new}
 

@@ -27,7 +27,7 @@ class Departure:
         self.unfinished: bool | None = None
 
     async def count(self, process: Process, turns: asyncio.Semaphore) -> None:
-        """Asks the database, for a limited time."""
+        """Finds out whether the database has unfinished jobs. Gives up after `_COUNT_S` seconds."""
         async with turns:
             await race(self._count(process), asyncio.sleep(_COUNT_S))
 
