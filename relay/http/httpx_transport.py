@@ -52,7 +52,7 @@ class ClientTransport(httpx.AsyncBaseTransport):
 
     @property
     def waited_s(self) -> float:
-        """For how long its requests have waited for the replica's CPU until now."""
+        """The total seconds that this transport's requests have waited for the replica's CPU."""
         return self._waited_s + sum(each.spent_s for each in self._waits)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:

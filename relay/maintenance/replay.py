@@ -37,7 +37,7 @@ _SCOUT = {"destinations": [Command.SCOUT.value]}
 
 
 class _Replay(NamedTuple):
-    """A row of replay_next.sql."""
+    """A running replay that is locked for its next step; see replay_next.sql."""
 
     id: int
     destination: str

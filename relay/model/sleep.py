@@ -30,7 +30,7 @@ class Sighting(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A row of outages.sql."""
+    """A destination that was failing before this run began, with the rest of its Retry-After; see outages.sql."""
 
     name: str
     failed_here: bool
@@ -39,7 +39,7 @@ class Outage(NamedTuple):
 
 
 class Visited(NamedTuple):
-    """What a visit has found; visit_work.sql explains it."""
+    """Whether and when a visited database has work for this replica; visit_work.sql explains the fields."""
 
     due_in_s: float | None
     held: Sequence[tuple[str, bool, float]] | None

@@ -120,7 +120,7 @@ class Dispatcher:
         return capacity
 
     def will_wake(self, name: str) -> bool:
-        """Whether a destination without capacity need not be polled, because `wake` is called once it has some."""
+        """Whether the dispatcher will call `wake` once this destination has capacity, so polling is not needed."""
         queue = self._queues[name]
         if queue.account.waits or (queue.has_timer and queue.flow.wait_s(time.monotonic()) > 0):
             return True

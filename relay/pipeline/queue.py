@@ -123,7 +123,7 @@ class DestinationQueue:
 
     @property
     def has_timer(self) -> bool:
-        """Whether a timer is set."""
+        """Whether a timer is pending for the next rate token or probe; see `set_timer`."""
         return self._timer is not None
 
     @property
@@ -404,7 +404,7 @@ class DestinationQueue:
         return found
 
     def _short_of(self, now_s: float) -> Limit | None:
-        """Returns what the replica itself lacks to start more jobs."""
+        """Returns the replica's own shortage that keeps jobs from starting: "resources", "connections" or None."""
         if self.flow.is_short(now_s - SHORTAGE_S):  # also between the end of one shortage and the next try
             return "resources"
         return "connections" if self.account.waits or (self.short_of_slots and self.backlog) else None

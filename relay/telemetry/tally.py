@@ -115,7 +115,7 @@ class Tally:
         self.started(jobs)
 
     def started(self, jobs: Iterable[Job]) -> None:
-        """Counts jobs whose lease this replica now holds."""
+        """Adds newly claimed jobs to the `claimed` counts, and first attempts with a bad traceparent to `malformed`."""
         for job in jobs:
             counts = self.of.get(job.destination, self.endpoints)
             counts.claimed += 1

@@ -41,7 +41,10 @@ _Result = TypeVar("_Result")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Planned(Behaviour):
-    """Fails the next requests with these statuses. A job that the test does not own is accepted and nothing else."""
+    """A test receiver's behaviour that refuses the next requests with `statuses`, one status each.
+
+    A job that the test does not own always gets 204, and uses up no status.
+    """
 
     owns: Callable[[int | None, str | None], bool]
     statuses: deque[int] = field(default_factory=deque)
@@ -256,7 +259,7 @@ class Outbox:
         return received.as_text()
 
     def _state(self) -> str:
-        """Says what is known about the jobs of this test."""
+        """Returns a description of this test's unsent jobs, or of why there are none."""
         try:
             jobs = self._current().read()
         except errors.LockNotAvailable:

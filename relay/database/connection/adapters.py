@@ -85,7 +85,7 @@ _ARRAYS: dict[type, _ArrayDumper] = {
 
 
 class _ListDumper(ListBinaryDumper):
-    """Chooses a dumper above. Lists of other types, empty lists and lists that begin with None are left to psycopg."""
+    """Picks a list's dumper from _ARRAYS by the type of its first item. Leaves all other lists to psycopg."""
 
     def get_key(self, obj: list[Any], format: PyFormat) -> DumperKey:  # noqa: A002 - psycopg's name
         kind = type(obj[0]) if obj else object

@@ -64,7 +64,7 @@ _AUDIT_ID_USED = (
 
 
 class NoTokenError(errors.InvalidPassword):
-    """The cloud's identity has no token for this connection, so the server was not asked."""
+    """No login token could be obtained from the cloud identity, so no connection to the server was tried."""
 
 
 def refuses_login(text: str) -> bool:

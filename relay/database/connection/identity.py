@@ -42,7 +42,10 @@ class _Supplies:
         self._tokens: dict[tuple[DatabaseIdentity, str], Tokens[_Key]] = {}
 
     def of(self, identity: DatabaseIdentity, realm: str) -> Tokens[_Key]:
-        """`realm` is the scope at Azure, and at AWS the region if the host has one."""
+        """Returns the tokens of this identity and realm, creating their supply at first use.
+
+        `realm` is the scope at Azure, and at AWS the region if the host has one.
+        """
         with self._lock:
             if (identity, realm) not in self._tokens:
                 report = functools.partial(self._report, identity.provider)

@@ -75,7 +75,7 @@ class Lender:
         self._all_back = asyncio.Event()
 
     def stats(self) -> Mapping[str, int]:
-        """Returns psycopg_pool's statistics, in which kept connections count as available, and the line as waiting."""
+        """Returns psycopg_pool's statistics, with the lender's kept connections and waiting borrowers added."""
         stats = self._pool.get_stats()
         return {
             **stats,
@@ -132,7 +132,7 @@ class Lender:
             _break(connection)
 
     def _is_busy(self) -> bool:
-        """Counts a borrower that is not the only one. Returns whether there were many lately."""
+        """Records that a borrower found a connection in use. Returns whether that happened often within `idle_s`."""
         self._overlaps_s.append(time.monotonic())
         return self._overlaps_s[-1] - self._overlaps_s[0] < self._idle_s
 

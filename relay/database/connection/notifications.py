@@ -101,7 +101,7 @@ async def _connect(dsn: Dsn, connect_timeout_s: float, name: str) -> Connection:
 
 
 async def send_probe(producers_dsn: Dsn, connect_timeout_s: float) -> None:
-    """A `SendProbe` with a connection of its own."""
+    """Sends the probe's NOTIFY over a new connection to `producers_dsn`. Implements `SendProbe`."""
     async with await _connect(producers_dsn, connect_timeout_s, "relay probe") as other:
         await other.execute(SQL["notify_probe"])
 

@@ -42,7 +42,10 @@ async def apply_all(
 async def _apply(
     connection: AsyncConnection, files: list[Migration], tell: Callable[[str], None], *, one_login: bool
 ) -> None:
-    """Applies the first of the files as a migration, and the others in its transaction."""
+    """Runs `files[0]` and records it as applied. The other files run in the same transaction, and are not recorded.
+
+    With `one_login`, the statements that need the relay's roles are left out.
+    """
     migration = files[0]
     texts = [without_roles(each.sql) if one_login else each.sql for each in files]
     try:

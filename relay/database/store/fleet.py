@@ -15,7 +15,7 @@ from relay.model.served import ServedDestinations
 
 
 class _BeatRow(NamedTuple):
-    """A row of beat.sql."""
+    """One live replica, as a heartbeat reads it; beat.sql explains the fields."""
 
     name: str
     knows: bool

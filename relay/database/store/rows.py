@@ -133,7 +133,7 @@ def _lock_timeout(*, patient: bool) -> str:
 
 
 def discard_parameters(discards: Sequence[Discard]) -> Parameters:
-    """Returns what discard_waiting.sql writes."""
+    """Returns the parameters of discard_waiting.sql: one array for each column."""
     return {
         "ids": [each.id for each in discards],
         "reasons": [each.reason for each in discards],
@@ -155,7 +155,7 @@ def discarded_parameters(batch: Sequence[Settlement], *, patient: bool = True) -
 
 
 def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
-    """Returns what settle.sql writes to outbox.attempt."""
+    """Returns the parameters with which settle.sql writes the batch's failed attempts to outbox.attempt."""
     failed: list[tuple[int, int, Failure]] = [
         (ordinal, s.job.attempts, s.failure) for ordinal, s in enumerate(batch, 1) if s.failure is not None
     ]

@@ -17,7 +17,10 @@ DOWN = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
 
 @contextlib.asynccontextmanager
 async def receiving(secrets: Mapping[str, str], tally: Tally) -> AsyncIterator[str]:
-    """Counts each request in `tally`, and answers as that says. Yields the URL to which a customer's name is added."""
+    """Runs the customers' receiver, and yields the URL to which a customer's name is added.
+
+    `tally` counts each request, and decides whether it is accepted.
+    """
 
     async def answer(reader: asyncio.StreamReader) -> bytes:
         line, _, head = (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")

@@ -93,7 +93,7 @@ class IdentityProvider:
         return f"no response within {token_renewal.ABANDONED_S:g} s"
 
     def close(self) -> None:
-        """It has no connections of the replica."""
+        """Does nothing: this provider holds none of the replica's connections."""
 
 
 def _principal(identity: Identity) -> _Principal:

@@ -66,7 +66,7 @@ class OAuth2Provider:
 
     @property
     def waited_s(self) -> float:
-        """For how long its requests have waited for the replica's CPU until now."""
+        """The total seconds that this provider's requests have waited for the replica's CPU."""
         return self._transport.waited_s
 
     async def fetch(self) -> Issued[str] | str:

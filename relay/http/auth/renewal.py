@@ -33,7 +33,7 @@ class Provider(Protocol[_T_co]):
 
     @property
     def waited_s(self) -> float:
-        """For how long its requests have waited for the replica's CPU until now."""
+        """The total seconds that this provider's requests have waited for the replica's CPU."""
 
     async def fetch(self) -> Issued[_T_co] | str:
         """Return a new credential, or why there is none, without any secret. Raises ShortageError or UnsentError."""

@@ -33,7 +33,7 @@ class Wait:
 
     @property
     def owner(self) -> str:
-        """Who takes turns with the others: the tenant of an endpoint, or else the destination."""
+        """The name under which the attempt takes turns: an endpoint's tenant, or else the destination."""
         tenancy = self._destination.tenancy
         return self._destination.name if tenancy is None else tenancy.tenant
 
@@ -44,7 +44,7 @@ class Wait:
 
     @property
     def left_s(self) -> float:
-        """For how much longer it may wait."""
+        """The seconds that the attempt may still wait."""
         return max(0.0, min(self._most_s, MOST_S)) - self.spent_s
 
     def begin(self) -> None:

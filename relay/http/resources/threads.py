@@ -20,7 +20,10 @@ class Threads:
         self._lock = threading.Lock()
 
     def start(self, call: Callable[[], None]) -> None:
-        """Run `call`, which must not raise. Raises RuntimeError if a new thread is needed and cannot be started."""
+        """Start `call` on an idle thread or a new one, without waiting for it. `call` must not raise.
+
+        Raises RuntimeError if a new thread is needed and cannot be started.
+        """
         with self._lock:
             if self._idle:
                 inbox, _ = self._idle.popitem()

@@ -25,7 +25,7 @@ class Peer(NamedTuple):
 
 
 class Verification:
-    """The chain of certificates that a full handshake has just verified."""
+    """The certificate chain that a full TLS handshake verified, and the time when it must be verified again."""
 
     def __init__(self, tls: ssl.SSLObject) -> None:
         self._at_epoch_s = time.time()

@@ -24,7 +24,7 @@ class CaptureList:
 
     @property
     def about_faulty_jobs(self) -> str | None:
-        """What to do about them, or None if there are none."""
+        """Advice on the jobs that wait at capture-fault, or None if there are none."""
         return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
 
 

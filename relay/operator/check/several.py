@@ -76,7 +76,7 @@ class Survey:
                 self._with_list.append(section.name)
 
     def verdicts(self) -> list[Verdict]:
-        """Returns what the databases that were added show together."""
+        """Returns the verdicts across all added databases: connections, databases kept awake, copies and collisions."""
         collisions = [each for _, each in sorted(self._collisions.items())]
         return [*self._connections(), *self._kept_awake(), *self._copies(), *collisions]
 

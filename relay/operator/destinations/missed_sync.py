@@ -20,7 +20,7 @@ _POLL_S = 0.05
 
 @dataclass(frozen=True, slots=True)
 class CaughtUp:
-    """The destinations in `gaps` did not get all their jobs that were inserted `until` then.
+    """The result of `catch_up`. `gaps` names the destinations that may have missed jobs inserted before `until`.
 
     A database that had no registry has no gap: its jobs were all unrouted, and are routed now.
     """

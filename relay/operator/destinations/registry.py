@@ -290,7 +290,7 @@ def _registered(rows: Sequence[Row]) -> list[RegisteredDestination]:
 
 
 def _new_names(configured: Sequence[Destination], known: Sequence[RegisteredDestination]) -> set[str]:
-    """Returns the configured destinations that are not registered, are retired, or get their first topics.
+    """Returns the names of the configured destinations that are not registered, are retired, or get their first topics.
 
     A destination has no topics if only a pause has added it, or if it was about to be removed.
     """

@@ -39,7 +39,7 @@ class Remaining(_Leftovers):
 
     @property
     def sentence(self) -> str:
-        """What remains, and what the operator can do about it."""
+        """A sentence with the counts of the remaining jobs, and the commands that remove them."""
         advice = []
         if self.waiting or self.running:
             advice.append("only replicas that still have it in their configuration deliver its jobs")
@@ -58,7 +58,7 @@ class Inherited(_Leftovers):
 
     @property
     def sentence(self) -> str:
-        """What is inherited, and the commands that concern these jobs and no newer ones."""
+        """A sentence with the counts of the inherited jobs, and commands that select these jobs and no newer ones."""
         these = shlex.join(("--destination", self.destination, "--until", self.until.astimezone(UTC).isoformat()))
         advice = [f"`relay job list {these}` lists them", *self._removals(these)]
         return (

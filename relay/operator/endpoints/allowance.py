@@ -27,7 +27,7 @@ async def take(scope: Scope, transaction: Transaction, kind: Literal["test", "re
 
 
 async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, active: bool) -> bool:
-    """Counts the probe that a change has made due as a test. Beyond the allowance, the probe waits for its time.
+    """Charges a probe that a change has made due to the allowance for tests. If none is left, the probe is put off.
 
     `before` is the row of `Scope.lock`. An endpoint that is not `active` after the change keeps its planned probe,
     which is counted when the endpoint is resumed. Returns whether a probe was granted and counted.

@@ -35,7 +35,7 @@ class Expected:
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """A row of outbox.destination."""
+    """A destination's topics, pause and failure state, as outbox.destination has them."""
 
     topics: Sequence[str]
     generation: int

@@ -13,7 +13,7 @@ _EMPTY = "the query of databases.listed returns no database"
 
 
 def of_list(directory: Directory) -> list[Finding]:
-    """Returns what is wrong with the list, after a `refresh`."""
+    """Returns a finding for each fault in the list of databases. Call `directory.refresh` first."""
     causes = [_EMPTY] if directory.lists_nothing else directory.faults
     return [finding("database_list_faulty", LIST, each, "correct the list or its query") for each in causes]
 

@@ -15,7 +15,7 @@ class EndpointRow(NamedTuple):
 
     @property
     def condition(self) -> EndpointCondition:
-        """What decides whether the endpoint gets requests."""
+        """The fields of the row that decide whether the endpoint gets requests."""
         return self.public.into(EndpointCondition, sealed=(self.private or self.public).sealed)
 
 

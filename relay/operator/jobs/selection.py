@@ -50,7 +50,7 @@ class Selection:
 
     @property
     def first_destination(self) -> str:
-        """Where a walk through an index of destinations begins."""
+        """The destination name at which an index scan for this selection begins; "" to begin at the start."""
         return PREFIX if self.destination == ALL_ENDPOINTS else self.destination or ""
 
     def refuse_all_endpoints(self) -> None:

@@ -42,7 +42,7 @@ class EndedAttempt:
 
     @property
     def key(self) -> str:
-        """Tells it from all others. A discarded job has the `claim` of its last attempt."""
+        """A unique key for this entry. A discard shares the `claim` of the job's last attempt, so it gets a suffix."""
         return f"{self.job_id}-{self.claim}" + ("-discarded" if self.discard_reason else "")
 
 

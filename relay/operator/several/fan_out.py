@@ -52,7 +52,7 @@ class Duplicate:
 
     @property
     def sentence(self) -> str:
-        """What to do about it."""
+        """A message that names the database that this one duplicates, and says how to correct the list."""
         return f"the same database as {self.of}, and used only under that name; correct or remove one of the two"
 
 

@@ -81,7 +81,10 @@ def discarded(rows: Sequence[Row]) -> dict[str, dict[str, int]]:
 
 
 def percentile(buckets: Sequence[int | None], share: float) -> float | None:
-    """Estimates as Prometheus does: linearly within a bucket, and as the last bound above it."""
+    """Estimates a percentile of attempt durations in seconds from histogram buckets; None if all are empty.
+
+    Like Prometheus, it interpolates linearly within a bucket, and returns the last bound for values beyond that bound.
+    """
     counts = [count or 0 for count in buckets]
     wanted, reached, lower_s = share * sum(counts), 0, 0.0
     for upper_s, count in zip(ATTEMPT_S, counts, strict=False):

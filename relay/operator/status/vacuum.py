@@ -41,12 +41,12 @@ class VacuumHolder:
 
     @property
     def label(self) -> str:
-        """Its name in a metric. Users choose no part of it, except for a slot's name, which is one plain word."""
+        """The holder's name in a metric. Users choose no part of it, except a slot's name, which is one plain word."""
         return f"{self.kind} {self.name}"
 
     @property
     def cause(self) -> str:
-        """Who it is, and what harm it does."""
+        """A sentence that says who holds vacuum back, for how many transactions, and how many dead rows remain."""
         known = {"user": self.role, "application": self.application}
         about = ", ".join(f"{what} {text}" for what, text in known.items() if text)
         who = f"{self.label} ({about})" if about else self.label

@@ -55,7 +55,7 @@ class Schedule:
 
     @property
     def parked(self) -> bool:
-        """Whether its last turn ended with `park`."""
+        """Whether the destination's last turn ended with `park`."""
         return self._parked_until_s is not None
 
     @property
@@ -64,7 +64,7 @@ class Schedule:
         return self._rested
 
     def ignores_scout(self, now_s: float) -> bool:
-        """Whether it is parked, and a report of due jobs would not cause a turn."""
+        """Whether the destination is still parked, so that the scout's report of due jobs would not cause a turn."""
         return self._parked_until_s is not None and now_s < self._parked_until_s
 
     def is_due(self, now_s: float) -> bool:

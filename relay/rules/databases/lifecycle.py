@@ -165,7 +165,7 @@ class Serving:
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether it sleeps, and nothing is about to wake it."""
+        """Whether the database sleeps, and nothing is about to wake it."""
         has_none = self._answer is not None and self._answer.due_in_s > SOON_S
         return self.state == "asleep" and has_none and self._need is Need.NONE and not self._in_doubt
 

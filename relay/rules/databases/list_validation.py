@@ -93,7 +93,7 @@ def _allows(pattern: str, host: str) -> bool:
 
 
 def _is_plain(text: str) -> bool:
-    """Whether it is printable, and no connection string."""
+    """Whether `text` is printable and does not look like a connection string."""
     return text.isprintable() and "=" not in text and "://" not in text
 
 

@@ -31,7 +31,7 @@ class Target:
 
 
 def target(destination: Destination) -> Target:
-    """Returns what is compared of a destination."""
+    """Returns the parts of a destination that fingerprints compare: its URL and its signing keys."""
     keys = {each.secret if isinstance(each, PrivateKey) else each for each in destination.secrets}
     keys |= {each.secret for each in destination.signatures}
     url = f"{destination.url} {destination.auth.cloud}" if isinstance(destination.auth, Identity) else destination.url

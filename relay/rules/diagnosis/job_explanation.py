@@ -21,8 +21,8 @@ def why(job: JobState, *, budget: int | None, condition: Condition | None, repli
     """Returns one sentence that says why a job is not delivered yet, or how it ended.
 
     `budget` is the destination's `max_attempts`, None if this configuration does not have the destination. `condition`
-    is what the live replicas know of the destination, None if no replica is connected or visits. `replicas` is the
-    number of live ones, with and without the destination.
+    is what the live replicas know of the destination, None if no replica is connected or visits the database.
+    `replicas` is the number of live replicas, whether or not they have the destination.
     """
     return _situation(job, budget, condition, replicas) + _expired_leases(job.failures) + _missed(job)
 
@@ -67,7 +67,10 @@ def _situation(job: JobState, budget: int | None, condition: Condition | None, r
 
 
 def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
-    """Counts the attempts that may or may not have reached the receiver, since no outcome was written."""
+    """Returns a clause such as "; 2 leases expired without a recorded outcome", or "" if no lease expired.
+
+    Those attempts may or may not have reached the receiver.
+    """
     number = sum(each.error_class == "lease_expired" for each in failures)
     return f"; {counted(number, 'lease')} expired without a recorded outcome" if number else ""
 

@@ -101,7 +101,7 @@ def _meaning(result: Result, method: str, auth: Auth | None) -> str:
 
 
 def _permission(auth: Auth | None) -> str | None:
-    """Returns what a cloud identity needs in order to be accepted."""
+    """Returns advice on the permission that a cloud identity needs at the receiver; None for other `auth`."""
     match auth:
         case AwsIdentity(service, _, role_arn):
             action = _AWS_ACTIONS.get(service, "this request")

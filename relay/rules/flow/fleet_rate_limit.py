@@ -55,7 +55,7 @@ class Shares:
         self._unanswered_s: float | None = None
 
     def before_beat(self, now_s: float) -> dict[str, Share]:
-        """Returns what remains of the shares while a beat is under way."""
+        """Returns the shares to use during a beat. They expire within REPLY_S of the first unanswered beat."""
         if self._unanswered_s is None:
             self._unanswered_s = now_s
         until_s = self._unanswered_s + REPLY_S

@@ -55,7 +55,7 @@ SLOW_S = 0.5
 
 
 def signal(result: Result) -> Signal:
-    """What an attempt says about its destination as a whole.
+    """Returns what an attempt's result says about the health of its destination.
 
     Failure: no usable answer, 5xx, 429, or a status that answers no request. Success: any other answer, 4xx
     included, since the receiver works and refuses only this job. Outage: there is no access token, and no other job can
@@ -138,7 +138,7 @@ class FlowControl:
         self._buckets = tuple(filter(None, (self._own, self._shared)))
 
     def state(self, now_s: float) -> State:
-        """The state in the table above."""
+        """Returns the breaker's state: closed, open, held or half_open. The module's docstring explains each."""
         if self._closed:
             return "closed"
         return self._waiting if now_s < self._until_s else "half_open"
@@ -153,7 +153,7 @@ class FlowControl:
         return self._open_s > 0
 
     def is_first_wait(self, now_s: float) -> bool:
-        """Whether the state is open, for the shortest time."""
+        """Whether the breaker is open and its wait is still FIRST_OPEN_S, not yet doubled by a further failure."""
         return self.state(now_s) == "open" and self._open_s <= FIRST_OPEN_S
 
     def free(self, now_s: float) -> int:

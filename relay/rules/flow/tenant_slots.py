@@ -17,7 +17,7 @@ _ROUNDS_AT_ONCE = 10
 
 
 def _place(account: Account) -> tuple[bool, bool]:
-    """Which of its tenant's places in line an endpoint needs."""
+    """Returns the key of the place in line that an endpoint needs among those of its tenant."""
     return account.fails, account.slow
 
 

@@ -52,7 +52,7 @@ def rejection(job: Job, destination: Destination) -> Discard | None:
 
 
 def may_be_superseded(job: Job, destination: Destination) -> bool:
-    """Whether it depends on the later jobs of its lane if a claimed job is sent."""
+    """Whether a later job of the same lane could supersede this claimed job, under `latest_only`."""
     return job.entity_key is not None and not job.revived and matches(destination.latest_only, job.topic)
 
 

@@ -40,7 +40,7 @@ class Report:
 
     @property
     def done(self) -> str:
-        """What happened to the jobs, for a sentence."""
+        """The operation's verb as a past participle, for use in a sentence."""
         return _DONE[self.verb]
 
 

@@ -64,7 +64,7 @@ def classify(
     url: str = "",
     also_delivered: tuple[int, ...] = (),
 ) -> Outcome:
-    """Return the outcome of an attempt by the table above.
+    """Return the outcome of an attempt from its response or error. The module's docstring lists the cases.
 
     `now_epoch_s` (seconds since 1970) is needed only for a Retry-After date in a response without a valid Date header.
     The detail is one line without control characters. From the response it quotes only the host and port of a

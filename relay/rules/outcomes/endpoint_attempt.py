@@ -50,7 +50,10 @@ def concealed(result: Result) -> Result:
 
 
 def judged(attempt: AttemptResult, result: Result, destination: Destination) -> AttemptResult:
-    """Returns the attempt as the table above changes it. That of a configured destination stays as it is."""
+    """Applies the rules for endpoints, listed in the module's docstring, to an attempt's result and returns it.
+
+    An attempt to a configured destination is returned unchanged.
+    """
     settlement, tenancy, signal = attempt.settlement, destination.tenancy, attempt.signal
     if tenancy is None or signal == "neutral":
         return attempt

@@ -67,7 +67,7 @@ def _written(body: Body, values: "_Values", *, with_secrets: bool) -> Generator[
 
 
 def _inserted(field: BodyField, value: str | None) -> str:
-    """Returns what takes the field's place, given its value as JSON text."""
+    """Returns the text that replaces a field in the body. `value` is the field's value as JSON text."""
     if field.default is not None and value in (None, "null"):
         value = field.default
     if value is None:

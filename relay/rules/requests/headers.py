@@ -183,7 +183,7 @@ def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) ->
 def _custom_headers(
     job: Job, destination: Destination, key: str, timestamp_s: int, *, of_row: bool
 ) -> list[tuple[str, str]]:
-    """Return the headers in the last three rows of the table above."""
+    """Return the headers of the destination's `signatures`, of the destination, of the row, and of presets."""
     added: list[tuple[str, str]] = []
     for each in destination.signatures:
         added += hmac_headers(each, key, timestamp_s, job.body)

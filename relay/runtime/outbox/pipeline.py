@@ -130,7 +130,7 @@ class Pipeline:
             self.endpoints.dispatcher.close()
 
     def _own_findings(self) -> Sequence[object]:
-        """What this replica tells the database about itself."""
+        """Updates and returns the findings about itself that this replica publishes in the database."""
         why = self.endpoints.cache.unusable_why if self.endpoints else None
         self._of_database.note("endpoints_unusable", why and f"endpoints cannot be used, such as {why}", time.time())
         self._of_database.note("replica_failing", next(self._failing_loops(), None), time.time())

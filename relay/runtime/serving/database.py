@@ -109,7 +109,7 @@ class ServedDatabase:
 
     @property
     def fault(self) -> str | None:
-        """Why it cannot be opened; None while a serverless host may still be starting it."""
+        """Why the database cannot be opened; None while a serverless host may still be starting it."""
         return logged[1] if (logged := self._logged) else None
 
     @property
@@ -143,7 +143,7 @@ class ServedDatabase:
 
     @property
     def was_visited(self) -> bool:
-        """Whether its first visit has ended, with or without an answer."""
+        """Whether the first visit to the database has ended, with or without an answer."""
         return self._visitor.seen_s > -math.inf or self.tried.is_set()
 
     @property
@@ -153,7 +153,7 @@ class ServedDatabase:
 
     @property
     def is_finished(self) -> bool:
-        """Whether it has no more work, or cannot be served."""
+        """Whether the database has no more work, or cannot be served."""
         return self.machine.is_at_rest or (self.machine.refusal is not None and self.outbox is None)
 
     # What happens to it

@@ -299,7 +299,7 @@ class AdminService:
         return routed
 
     def replays(self, actor: str = "") -> Replays:
-        """Returns the replays; the audit log names `actor` for changes."""
+        """Returns the object that lists and changes replays. Its changes are audited under the name `actor`."""
         return Replays(self._database, actor=actor, configured=self._destinations, max_ages_s=self._max_ages_s())
 
     async def cancel(self, job_id: int, *, actor: str, why: str | None, dry_run: bool = False) -> Cancelled:

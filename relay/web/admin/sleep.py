@@ -35,7 +35,7 @@ class Resting:
 
     @property
     def visits(self) -> str:
-        """Both times in words."""
+        """The last and the next visit in words: "last seen … ago, next visit in …"."""
         seen = "not seen yet" if self.seen_age_s is None else f"last seen {duration(self.seen_age_s)} ago"
         return f"{seen}, next visit {f'in {duration(self.next_visit_s)}' if self.next_visit_s >= 1 else 'now'}"
 

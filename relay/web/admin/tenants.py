@@ -44,7 +44,7 @@ class Tenants:
         return PortalSessions(self._database, self._portal, keys, self._name)
 
     def scope(self, tenant: str, actor: str = "", why: str | None = None) -> Scope:
-        """Returns one tenant. Only a change needs an `actor`."""
+        """Returns the `Scope` for operations on one tenant's endpoints. Only a change needs an `actor`."""
         return Scope(self._database, self._required_policy(), tenant, actor, why)
 
     async def owner(self, name: str, actor: str = "", why: str | None = None) -> Scope:

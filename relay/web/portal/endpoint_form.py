@@ -34,7 +34,7 @@ class EndpointForm:
 
     @classmethod
     def sent(cls, visit: Visit) -> Self:
-        """Returns what the browser has sent."""
+        """Returns the form, filled with the fields that the browser submitted."""
         topics = tuple(dict.fromkeys(visit.fields.getlist("topics")))
         return cls(
             url=visit.field("url"),

@@ -22,7 +22,7 @@ class Shares:
 
     @contextlib.contextmanager
     def held(self, database: str) -> Iterator[None]:
-        """Counts a request until it is answered. Raises HTTPException 503 beyond the database's share."""
+        """A context that counts a request as open. Raises HTTPException 503 if the database has used up its share."""
         if database and self._held[database] * _FREE_FOR_EACH_HELD > max(self._free, 0):
             raise HTTPException(503, "Try again in a minute.")
         self._held[database] += 1
