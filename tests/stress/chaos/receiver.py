@@ -157,10 +157,10 @@ class Receiver:
         """Takes note of a request that is answered."""
 
     def _rule(self, arrival: Arrival, time_seen: int) -> tuple[int, float]:
-        if b'"poison": true' in arrival.body and time_seen <= POISON_FAILS:
-            return 500, 0.0
         if self.calm or arrival.destination in {STEADY, STEADY_ENDPOINT, *INCIDENTS}:
             return 204, 0.0
+        if b'"poison": true' in arrival.body and time_seen <= POISON_FAILS:
+            return 500, 0.0
         if b'"slow": true' in arrival.body and time_seen == 1:
             return 204, self._slow_s
         # Seeded by what is delivered, so that the same seed gives the same receiver whatever the timing.

@@ -1,6 +1,7 @@
 """Brings about the incidents of a run, lets them stand, and repairs them as their findings advise."""
 
 import asyncio
+import math
 import random
 import signal
 import time
@@ -130,7 +131,9 @@ class Standing:
         await self._all_arrived()
 
     async def _all_arrived(self) -> None:
-        await self._until(lambda: not self._journal.unmet(self._site.receiver.arrivals), _PATIENCE_S)
+        """Waits for the jobs that have a bound."""
+        arrivals = self._site.receiver.arrivals
+        await self._until(lambda: all(each.bound_s == math.inf for each in self._journal.unmet(arrivals)), _PATIENCE_S)
 
     async def _has_running(self) -> bool:
         names = [each.name for each in self._incidents]
