@@ -104,7 +104,7 @@ async def _load(dsn: str, fleet: Fleet, run: Run, seconds: float, seed: int) -> 
 
 
 async def _drain(dsn: str) -> None:
-    """A poisoned job that waited behind a dead one dies only after the redrive, and needs a redrive of its own."""
+    """A job can still die of a request that was open when the receiver became calm, and needs a further redrive."""
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         for _ in range(MOST_REDRIVES):
             if not await drained(dsn, redrives=True) or not await dead(connection):
