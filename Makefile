@@ -118,7 +118,7 @@ extended: ## run the very long forms, and the measurements behind the published 
 venv: $(READY) ## prepare .venv with everything that the other targets need
 
 clean: ## remove .venv, dist, site and caches
-	@rm -rf .venv dist site .cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	@rm -rf .venv dist site .cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage .coverage-data
 	@find . -name __pycache__ -prune -exec rm -rf {} +
 
 help: ## print this list
@@ -126,6 +126,17 @@ help: ## print this list
 
 help-all: ## list the rare targets too: releases, faults, measurements
 	@$(LIST) Makefile
+
+### Checks of the tests
+
+# Tests that count calls or limit a time may fail while they are measured, so a failure does not end the run.
+coverage: OF = test test-rest
+coverage: MEASURED = $(CURDIR)/.coverage-data
+coverage: $(READY) ## list the lines and branches of relay/ that the targets OF='test test-rest' do not reach; ADD=1 adds to the last run
+	@$(if $(ADD),,rm -rf '$(MEASURED)';) mkdir -p '$(MEASURED)'
+	-@TESTS_COVERAGE_FOLDER='$(MEASURED)' PYTHONPATH='$(CURDIR)/tests/support/guard' $(MAKE) --no-print-directory -k $(OF)
+	@$(BIN)/coverage combine --quiet $(if $(ADD),--append) '$(MEASURED)'/data.*
+	@$(BIN)/coverage report
 
 ### Checks of what is shipped (tests/release)
 

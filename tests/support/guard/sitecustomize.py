@@ -2,12 +2,18 @@
 
 import importlib.machinery
 import importlib.util
+import os
 import sys
 from pathlib import Path
 
 import network_guard
 
 network_guard.install()
+
+if "TESTS_COVERAGE_FOLDER" in os.environ and not network_guard.is_pip(sys.orig_argv):
+    import measured
+
+    measured.start()
 
 # Python imports only the first sitecustomize on its path, and a test or the system may have another.
 _others = [each for each in sys.path if Path(each) != network_guard.FOLDER]
