@@ -136,7 +136,7 @@ coverage: $(READY) ## list the lines and branches of relay/ that the targets OF=
 	@$(if $(ADD),,rm -rf '$(MEASURED)';) mkdir -p '$(MEASURED)'
 	-@TESTS_COVERAGE_FOLDER='$(MEASURED)' PYTHONPATH='$(CURDIR)/tests/support/guard' $(MAKE) --no-print-directory -k $(OF)
 	@$(BIN)/coverage combine --quiet $(if $(ADD),--append) '$(MEASURED)'/data.*
-	@$(BIN)/coverage report
+	@$(BIN)/coverage report $$(find relay -name '*.py')
 
 ### Checks of what is shipped (tests/release)
 

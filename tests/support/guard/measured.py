@@ -33,8 +33,10 @@ def start() -> None:
     folder = Path(os.environ[VARIABLE])
     if not os.access(folder, os.W_OK):
         return
-    coverage = Coverage(folder / "data", config_file=ROOT / "pyproject.toml", source_dirs=[str(ROOT / "relay")])
-    kill, leave = os.kill, os._exit
+    # With `source`, each save would search the tree for files that have not run.
+    coverage = Coverage(folder / "data", config_file=ROOT / "pyproject.toml", include=[f"{ROOT}/relay/*"])
+    # `Coverage.save` would also hash the whole file each time.
+    save, kill, leave = coverage.get_data, os.kill, os._exit
 
     def begin() -> None:
         with contextlib.suppress(OSError):
@@ -43,7 +45,7 @@ def start() -> None:
     def end() -> None:
         # A test may have left the process without descriptors, or without its user.
         with contextlib.suppress(Exception):
-            coverage.save()
+            save()
         with contextlib.suppress(OSError):
             _unsaved(folder, os.getpid()).unlink()
 
@@ -60,7 +62,7 @@ def start() -> None:
     os._exit = save_and_leave
     os.kill, os.killpg = _patient(os.kill, folder), _patient(os.killpg, folder)
     # Saving empties the record, so that no fork writes its parent's part again.
-    os.register_at_fork(before=coverage.save, after_in_child=begin)
+    os.register_at_fork(before=save, after_in_child=begin)
     _pass_on(folder)
     begin()
     coverage.start()
