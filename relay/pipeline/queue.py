@@ -10,10 +10,10 @@ from collections.abc import Callable
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job, Key, Token
 from relay.model.destination import Destination
-from relay.rules.blame import Blame
-from relay.rules.fair_slots import Account
-from relay.rules.flow_control import SHORTAGE_S, FlowControl, Signal
-from relay.rules.shares import NO_SHARE
+from relay.rules.databases.failure_attribution import Blame
+from relay.rules.flow.fair_slots import Account
+from relay.rules.flow.fleet_rate_limit import NO_SHARE
+from relay.rules.flow.flow_control import SHORTAGE_S, FlowControl, Signal
 from relay.telemetry import event
 from relay.telemetry.sources import Slots
 
@@ -365,13 +365,17 @@ class DestinationQueue:
             return self.destination, last[1].detail
         return None
 
+    def flow_of(self, database: str, now_s: float) -> FlowControl:
+        """Returns the breaker that decides for a database: the destination's, or that of its own failures."""
+        return self.flow if self.flow.wait_s(now_s) else self.blame.breakers.get(database, self.flow)
+
     def abnormal(self, now_s: float, now_epoch_s: float, database: str = "") -> dict[str, object]:
         """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
         """
         found: dict[str, object] = {}
-        flow = self.flow if self.flow.wait_s(now_s) else self.blame.breakers.get(database, self.flow)
+        flow = self.flow_of(database, now_s)
         if (state := flow.state(now_s)) != "closed":
             found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
         if state == "held":

@@ -19,9 +19,9 @@ from relay.database.store.rows import as_jsonb
 from relay.errors import SchemaError
 from relay.model.sleep import Outage, Visited
 from relay.operator.databases import identity
-from relay.rules import visits
-from relay.rules.serving import SOON_S, Work
-from relay.rules.shares import ALIVE_S
+from relay.rules.databases import visit_schedule
+from relay.rules.databases.lifecycle import SOON_S, Work
+from relay.rules.flow.fleet_rate_limit import ALIVE_S
 from relay.runtime.process import Process
 from relay.runtime.serving.lookout import Lookout
 from relay.telemetry.tally import Gauge
@@ -105,7 +105,7 @@ class Visitor:
             [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             await self._compare()
-        return self._remember(visit, work, began_s)
+        return await self._remember(session, visit, work, began_s)
 
     async def look(self, database: Database, *, waking: bool = False) -> Answer:
         """Asks through the pool. `waking` is that of `Junction.held`."""
@@ -113,7 +113,7 @@ class Visitor:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
         [[visit], [work]] = await database.transact(("visit", parameters), ("visit_work", parameters))
-        return self._remember(visit, work, began_s)
+        return await self._remember(database, visit, work, began_s)
 
     async def _compare(self) -> None:
         section = self._section
@@ -134,7 +134,7 @@ class Visitor:
             await self._compare()
             raise
 
-    def _remember(self, visit: Row, work: Row, began_s: float) -> Answer:
+    async def _remember(self, source: Database | Session, visit: Row, work: Row, began_s: float) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
         found, junction = work.into(Visited), self._process.junction
         lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
@@ -144,13 +144,15 @@ class Visitor:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
             # Sorted, so that first attempts replace the retries of the same destination.
             junction.line_up(self._section.name, dict(sorted(due, reverse=True)))
+            if breakers := junction.breakers(self._section.name):
+                await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         return self._answer(found, began_s)
 
     def _answer(self, found: Visited, began_s: float) -> Answer:
         self.seen_s = time.monotonic()
         # Counted from the start of the statement, which cannot see a job that was committed later.
         took_s, section = self.seen_s - began_s, self._section
-        in_s = visits.next_visit_in_s(
+        in_s = visit_schedule.next_visit_in_s(
             section.name, time.time() - took_s, every_s=section.visit_s, lag=self._process.visit_lag
         )
         if found.untidy and found.attended:
@@ -184,4 +186,4 @@ class Visitor:
         ages_s = [retention.done_s, retention.dead_s, retention.attempt_s]
         ages_s += [age_s for each in process.destinations.values() for age_s in (each.retention.done_s, each.max_age_s)]
         ages_s += [policy.disable_after_s, policy.discard_after_s] if policy else []
-        return visits.tidy_s(ages_s)
+        return visit_schedule.tidy_s(ages_s)
