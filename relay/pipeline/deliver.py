@@ -129,7 +129,7 @@ class Deliverer:
             settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
         ended = _ended(settlement, result, now_epoch_s)
         if destination.tenancy is not None:
-            ended = judged(ended, result, destination)
+            ended = judged(ended, result, destination, destination.tenancy)
         return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
 
     async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:

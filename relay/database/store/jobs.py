@@ -102,7 +102,8 @@ class Store:
 
     async def _claim(self, execute: Callable[..., Awaitable[Sequence[Row]]], payload_bytes: int) -> Claimed:
         """Executes claim.sql with a new lease, and tries again after a conflict."""
-        for tries in range(1, _CLAIM_TRIES + 1):
+        tries = 1
+        while True:
             try:
                 with self._lease() as locked_by:
                     sent_s = time.monotonic()
@@ -111,7 +112,7 @@ class Store:
             except CONFLICTS:
                 if tries == _CLAIM_TRIES:
                     raise
-        raise AssertionError("the last try returns or raises")
+            tries += 1
 
     async def first_due(self, known: Sequence[str] = ()) -> tuple[list[FirstDue], float]:
         """Returns the ranges with due rows, and the seconds until the next job becomes due.

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Health, Result, Settlement
-from relay.model.destination import Destination
+from relay.model.destination import Destination, Tenancy
 
 # An abandoned or misconfigured endpoint answers every job with one of these.
 _UNUSABLE = frozenset({*range(300, 400), 401, 403, 404, 405})
@@ -49,10 +49,10 @@ def concealed(result: Result) -> Result:
     return result
 
 
-def judged(attempt: AttemptResult, result: Result, destination: Destination) -> AttemptResult:
-    """Returns the attempt as the table above changes it. That of a configured destination stays as it is."""
-    settlement, tenancy, signal = attempt.settlement, destination.tenancy, attempt.signal
-    if tenancy is None or signal == "neutral":
+def judged(attempt: AttemptResult, result: Result, destination: Destination, tenancy: Tenancy) -> AttemptResult:
+    """Returns the attempt as the table above changes it."""
+    settlement, signal = attempt.settlement, attempt.signal
+    if signal == "neutral":
         return attempt
     if isinstance(result, Answer) and result.status in _UNUSABLE:
         signal = "failure"
