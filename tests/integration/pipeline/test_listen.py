@@ -34,11 +34,13 @@ async def reports() -> Reports:
     return Reports()
 
 
-def new_listener(dsn: str, reports: Reports, connection_max_age_s: float = 3_600.0) -> Listener:
+def new_listener(
+    dsn: str, reports: Reports, connection_max_age_s: float = 3_600.0, producers_dsn: str = ""
+) -> Listener:
     """A listener that does not run yet."""
     return Listener(
         dsn,
-        partial(notifications.send_probe, dsn, 5.0),
+        partial(notifications.send_probe, producers_dsn or dsn, 5.0),
         on_notify=reports.notifies.put_nowait,
         on_gap=lambda: reports.gaps.put_nowait(None),
         connect_timeout_s=5.0,
@@ -124,3 +126,17 @@ async def test_a_lost_connection_leaves_the_next_owner_of_its_file_descriptor_al
                 [lost] = await asyncio.gather(receiving, return_exceptions=True)
                 assert loop.remove_reader(successor)
     assert isinstance(lost, psycopg.OperationalError)
+
+
+@pytest.mark.long
+async def test_a_listener_in_another_database_warns_that_it_hears_nothing(
+    database: str, new_database: str, reports: Reports, caplog: pytest.LogCaptureFixture
+) -> None:
+    listener = new_listener(new_database, reports, producers_dsn=database)
+    task = asyncio.create_task(listener.run())
+    async with asyncio.timeout(30):
+        await reports.gaps.get()
+    task.cancel()
+    await asyncio.wait([task])
+    assert not listener.hears
+    assert "listen_hears_nothing" in [each.msg for each in caplog.records]

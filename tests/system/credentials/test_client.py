@@ -80,3 +80,13 @@ async def test_a_certificate_is_verified(sender: Sender) -> None:
     async with receiving(keep_answering, tls=context) as server, client(sender) as ours:
         with pytest.raises(httpx.ConnectError, match="not trusted"):
             await ours.get(f"https://localhost:{server.port}/")
+
+
+@pytest.mark.parametrize(("method", "value"), [("HEAD", "a"), ("GET", "a\r\nX-Added: b")])
+async def test_head_and_a_header_with_a_line_break_are_not_sent(
+    sender: Sender, receiver: Receiver, method: str, value: str
+) -> None:
+    async with client(sender) as ours:
+        with pytest.raises(httpx.LocalProtocolError):
+            await ours.request(method, receiver.url(), headers={"X-Own": value})
+    assert receiver.arrivals == []

@@ -4,7 +4,7 @@ import json
 
 import httpx
 
-from tests.support.endpoints import enable
+from tests.support.endpoints import KEY, SECTION, enable
 from tests.support.ports import free_port
 
 TOKEN = "endpoints-token-0123456789"
@@ -50,3 +50,10 @@ async def test_the_command_names_what_it_lacks(installation):
     installation.configure({})
     done = await installation.command("portal")
     assert (done.code, "portal.url" in done.error) == (2, True)
+
+
+async def test_the_command_asks_for_a_port_if_it_has_none(installation):
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure({}, endpoints=SECTION, portal={"url": "http://127.0.0.1/hooks"})
+    done = await installation.command("portal")
+    assert (done.code, "portal.port: is not set; set it, or pass --port" in done.error) == (2, True)

@@ -1,6 +1,7 @@
 """A response does not depend on the segments in which it arrives, and only the beginning of a long one is kept."""
 
 import contextlib
+import gzip
 from itertools import pairwise
 
 import pytest
@@ -154,3 +155,9 @@ def test_endless_framing_ends_the_response_at_the_limit() -> None:
         read_bytes += 1024
     assert READ_BYTES - 2048 < read_bytes <= READ_BYTES
     assert (reader.answer().body, reader.keep) == (b"ok", False)
+
+
+def test_a_body_in_an_unknown_encoding_is_kept_as_it_came() -> None:
+    body = gzip.compress(b"no")
+    head = b"HTTP/1.1 400 X\r\nContent-Encoding: br\r\nContent-Length: %d\r\n\r\n" % len(body)
+    assert read(Reader(), [head + body]).body == body

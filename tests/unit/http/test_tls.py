@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import datetime as dt
+import random
 import socket
 import ssl
 import threading
@@ -17,7 +18,7 @@ from relay.http.senders.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
-from tests.support.receiver import HEADERS, Connection, Receiver, blocking, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, Receiver, blocking, keep_answering, receiving
 
 YESTERDAY = dt.datetime.now(dt.UTC) - dt.timedelta(days=1)
 
@@ -230,3 +231,20 @@ async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authori
         assert result == Fault(ErrorClass.TLS, f"cannot use the TLS files {late}: No such file or directory")
         authority.ca.cert_pem.write_to_path(str(late))
         assert isinstance(await send(sender, receiver, Tls(ca_file=str(late))), Answer)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_a_body_that_fills_all_buffers_arrives_whole(sender: Sender, authority: Authority, scheme: str) -> None:
+    body, arrived = random.Random(1).randbytes(UNSENDABLE), []
+
+    async def read_all(connection: Connection) -> None:
+        arrived.append((await connection.request())[1] == body)
+        await connection.write(OK)
+
+    context = authority.server("127.0.0.1") if scheme == "https" else None
+    async with receiving(read_all, tls=context, buffer_bytes=65_536) as receiver:
+        url = f"{scheme}://127.0.0.1:{receiver.port}/"
+        destination = receiver.destination(url=url, tls=Tls(ca_file=authority.file), deadline_s=60.0)
+        result = await sender.send(destination, HEADERS, body)
+    assert isinstance(result, Answer), result
+    assert arrived == [True]

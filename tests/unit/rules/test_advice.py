@@ -3,7 +3,7 @@
 import pytest
 
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
-from relay.rules.diagnosis.ping_advice import advice
+from relay.rules.diagnosis.ping_advice import advice, remedy_for
 from relay.rules.outcomes.classify import classify
 
 
@@ -43,3 +43,8 @@ def test_a_result_is_explained_with_its_consequence(result: Result, start: str, 
 def test_every_fault_that_a_receiver_can_cause_is_explained(error_class: ErrorClass) -> None:
     explained = not advised(Fault(error_class, "")).startswith("A job")
     assert explained == (error_class is not ErrorClass.INTERNAL)
+
+
+@pytest.mark.parametrize("detail", ["401 Unauthorized", "403 Forbidden"])
+def test_a_stored_refusal_points_to_the_secret(detail: str) -> None:
+    assert remedy_for(detail).startswith("check that the receiver has this destination's secret")

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from relay.model.body import NO_BODY, BodySecret
 from relay.model.destination import RequestForm
 from relay.rules.requests.body import LARGEST_BODY, UnusableBodyError, shaped
-from relay.rules.requests.body_syntax import parse_body
+from relay.rules.requests.body_syntax import BodyError, parse_body
 from relay.slices import at_once
 from tests.support.calls import calls
 from tests.system.docs.wire import JOB
@@ -212,3 +212,8 @@ def test_a_damaged_payload_is_refused_if_and_only_if_it_is_not_json(payload, pat
             made(_field(path), damaged)
     else:
         assert exactly(made(_field(path), damaged)) == expected
+
+
+def test_a_body_with_half_of_a_surrogate_pair_is_refused():
+    with pytest.raises(BodyError, match="has half of a surrogate pair"):
+        parse_body({"text": "\ud83d"})

@@ -18,6 +18,7 @@ MIB = 1 << 20
         (30_000, 524_288, 512, 30_000, "setting"),
         (100, 1_024, 512, 100, "setting"),
         (5_000, 1_024, 512, 899, "files"),
+        (10, 40, 512, 10, "setting"),
     ],
 )
 def test_the_budget_is_the_least_that_setting_memory_and_files_allow(

@@ -182,3 +182,24 @@ def test_a_due_job_of_an_endpoint_waits_for_a_visit_of_a_replica_that_serves_end
         "due for 3 s; the database sleeps, so the job waits for the next visit, or a wake request",
         "due for 3 s; no replica is connected",
     ]
+
+
+def test_a_blocked_holder_waits_for_the_sweep() -> None:
+    assert behind(status="blocked") == "is blocked until the next sweep"
+
+
+@pytest.mark.parametrize(
+    ("reason", "said"),
+    [
+        ("endpoint deleted", ", since its endpoint was deleted"),
+        ("forbidden", " as forbidden, since its topic was not in the catalogue, or the endpoint is another tenant's"),
+    ],
+)
+def test_a_job_that_its_endpoint_may_not_get_is_explained_without_an_offer_to_redrive_it(reason, said) -> None:
+    text = explain(destination="ep.1", status="discarded", finished_at=AT, discard_reason=reason)
+    assert text == f"discarded at 2026-01-02 03:04:05Z{said}"
+
+
+def test_an_expired_job_of_an_endpoint_names_the_setting_for_endpoints() -> None:
+    text = explain(destination="ep.1", status="discarded", finished_at=AT, discard_reason="expired")
+    assert "since it was older than endpoints.discard_after_s" in text

@@ -78,3 +78,9 @@ def test_the_pace_follows_the_cost_and_the_steps_that_wait(cost_s: float, steps_
 
 def test_a_turn_serves_more_handshakes_the_longer_other_work_has_made_it() -> None:
     assert [paced(0.001).share(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [1, 1, 3, MOST_IN_A_TURN]
+
+
+def test_an_owner_in_line_gets_the_early_turn_when_it_adds_the_newest_job() -> None:
+    line = line_of("a1", "b1", "c1", "d1")
+    line.add("c", "c2", due_s=1.0)
+    assert [line.pop(), line.pop()] == ["a1", "c1"]

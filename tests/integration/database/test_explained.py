@@ -1,0 +1,68 @@
+"""Errors of PostgreSQL and of its driver become sentences, unless they are bugs."""
+
+import psycopg
+import pytest
+from psycopg import errors
+from psycopg.types.json import Jsonb
+
+from relay.database.connection.faults import explained
+from relay.database.connection.raised import as_refusals
+from relay.database.connection.unstorable import traced_to
+from relay.database.store.refusals import translated
+from relay.errors import DatabaseUnavailableError, InvalidFieldError, RelayError
+from tests.conftest import Connection
+
+
+async def explanation(connection: Connection, statements: bytes) -> RelayError:
+    with pytest.raises(psycopg.Error) as caught:
+        await connection.execute(statements)
+    return explained(caught.value)
+
+
+async def test_a_statement_that_takes_too_long_names_the_setting(connection: Connection) -> None:
+    found = await explanation(connection, b"SET LOCAL statement_timeout = 50; SELECT pg_sleep(60)")
+    assert isinstance(found, DatabaseUnavailableError)
+    assert str(found).endswith("see database.statement_timeout_s")
+
+
+async def test_an_exhausted_sequence_is_named(connection: Connection) -> None:
+    found = await explanation(
+        connection, b"CREATE TEMP SEQUENCE ids MAXVALUE 2 START 2; SELECT nextval('ids'), nextval('ids')"
+    )
+    assert str(found) == 'nextval: reached maximum value of sequence "ids" (2)'
+
+
+async def test_a_value_that_the_database_refuses_is_no_outage(connection: Connection) -> None:
+    found = await explanation(connection, b"SELECT '40000'::smallint")
+    assert not isinstance(found, DatabaseUnavailableError)
+    assert str(found).startswith("the database refused or returned a value that cannot be used: ")
+
+
+@pytest.mark.parametrize("text", ["a\0b", "a\ud83db"], ids=["NUL", "half of a surrogate pair"])
+async def test_text_that_the_driver_cannot_send_is_traced_to_its_field(connection: Connection, text: str) -> None:
+    given = {"by": "ada", "why": text}
+    with pytest.raises(InvalidFieldError, match="expected UTF-8 text without NUL") as caught, traced_to(given.items):
+        await connection.execute("SELECT %(by)s::text, %(why)s::text", given)
+    assert caught.value.field == "why"
+
+
+async def test_nul_deep_in_json_is_traced_to_its_field(connection: Connection) -> None:
+    given = {"by": "ada", "filter": {"any": [{"a\0b": 1}]}}
+    with pytest.raises(InvalidFieldError) as caught, traced_to(given.items):
+        await connection.execute("SELECT %s", [Jsonb(given["filter"])])
+    assert caught.value.field == "filter"
+
+
+async def test_a_timeout_is_no_refusal_of_a_table(connection: Connection) -> None:
+    with pytest.raises(errors.QueryCanceled), as_refusals():
+        await connection.execute(b"SET LOCAL statement_timeout = 50; SELECT pg_sleep(60)")
+
+
+async def test_adding_an_endpoint_before_the_first_sync_says_what_the_operator_must_do(connection: Connection) -> None:
+    with pytest.raises(RelayError, match=r"set endpoints\.enabled and run `relay sync`"), translated():
+        await connection.execute("SELECT outbox.add_endpoint('acme', 'https://acme.invalid/')")
+
+
+async def test_a_violated_check_of_no_argument_is_not_blamed_on_the_caller(connection: Connection) -> None:
+    with pytest.raises(errors.CheckViolation), translated():
+        await connection.execute(b"CREATE TEMP TABLE own (n int CHECK (n > 0)); INSERT INTO own VALUES (0)")

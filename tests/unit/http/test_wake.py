@@ -1,0 +1,29 @@
+"""A wake request that no replica accepts returns the reason, and raises nothing."""
+
+import contextlib
+
+import pytest
+
+from relay.http.senders.wake import Unwoken, WakeClient
+from relay.model.wake import WakeAddress
+from tests.support.receiver import Connection, answering, receiving
+
+
+async def wake(url: str) -> Unwoken | None:
+    with contextlib.closing(WakeClient(WakeAddress(url=url, token="the-token-that-only-wakes"))) as client:
+        return await client.wake("north")
+
+
+@pytest.mark.long
+async def test_a_silent_address_is_given_up() -> None:
+    async with receiving(Connection.until_lost) as replica:
+        url = replica.url("")
+        assert await wake(url) == Unwoken(f"{url} did not accept the request within 2 s")
+
+
+async def test_an_address_that_hangs_up_is_named() -> None:
+    async with receiving(answering()) as replica:
+        found = await wake(replica.url(""))
+    assert found is not None
+    assert found.why.startswith(replica.url(""))
+    assert not found.is_unknown

@@ -1,0 +1,58 @@
+"""Which loaded endpoints, and which of their jobs, may be used."""
+
+from dataclasses import replace
+
+import pytest
+
+from relay.config import load
+from relay.config.keyring import Keyring
+from relay.model.endpoint import FORBIDDEN, Credentials, SigningSecret, StoredEndpoint
+from relay.model.served import ServedDestinations
+from relay.pipeline.endpoints.cache import EndpointCache
+from tests.support.configuration import write
+from tests.support.endpoints import KEY
+from tests.support.replica import SECRET
+from tests.system.docs.wire import JOB
+
+KEYRING = Keyring([bytes(32)])
+OWN_JOB = replace(JOB, destination="ep.1", tenant="acme", endpoint_version=1)
+
+
+def stored(name: str = "ep.1", url: str = "https://acme.invalid/") -> StoredEndpoint:
+    sealed = KEYRING.seal(name, "acme", Credentials(url, (), (SigningSecret(SECRET),)))
+    return StoredEndpoint(name, "acme", 1, "skip", None, *sealed)
+
+
+@pytest.fixture
+def cache(tmp_path) -> EndpointCache:
+    """A cache in which only `ep.0` has work."""
+    file = tmp_path / "relay.yaml"
+    write(file, {"database": {"dsn": "dbname=unused"}, "endpoints": {"keys": [{"env": "KEY"}], "topics": {"a": {}}}})
+    policy = load(environ={"RELAY_CONFIG": str(file), "KEY": KEY}).resolved_endpoints()
+    return EndpointCache(
+        ServedDestinations(), policy, KEYRING, is_busy=lambda name: name == "ep.0", most_busy=10, epoch_s=lambda: 0.0
+    )
+
+
+def test_an_endpoint_with_plain_http_is_not_served_once_that_is_forbidden(cache: EndpointCache) -> None:
+    assert cache.add([stored(url="http://acme.invalid/"), stored("ep.2")]) == ["ep.2"]
+    assert "plain http is no longer allowed" in cache.unusable_why
+
+
+@pytest.mark.parametrize("changes", [{"tenant": "other"}, {"endpoint_version": FORBIDDEN}])
+def test_a_job_that_its_endpoint_may_not_get_is_discarded(cache: EndpointCache, changes: dict[str, object]) -> None:
+    cache.add([stored()])
+    jobs, [refused] = cache.screen([replace(OWN_JOB, **changes), OWN_JOB])
+    assert (jobs, refused.status, refused.discard.reason) == ([OWN_JOB], "discarded", "forbidden")
+
+
+def test_a_job_for_a_newer_version_is_released_and_the_older_one_dropped(cache: EndpointCache) -> None:
+    cache.add([stored()])
+    jobs, [refused] = cache.screen([replace(OWN_JOB, endpoint_version=2)])
+    assert (jobs, refused.status, refused.charged, "ep.1" in cache) == ([], "pending", False, False)
+
+
+def test_a_full_cache_drops_the_oldest_endpoints_without_work(cache: EndpointCache) -> None:
+    names = cache.add([stored(f"ep.{number}") for number in range(2_050)])
+    cache.trim()
+    assert [name for name in names if name not in cache] == ["ep.1", "ep.2"]

@@ -1,0 +1,10 @@
+"""What the catalog says against a capture."""
+
+from relay.model.capture import CaptureCautions
+from relay.rules.diagnosis.captures import cautions
+
+
+def test_a_table_that_logical_replication_writes_gets_the_statement_that_makes_its_events() -> None:
+    [found] = cautions("shop.orders", CaptureCautions(None, renamed=False, children=[], subscribed=True, unsorted=None))
+    assert found.kind == "replicated"
+    assert "ALTER TABLE shop.orders ENABLE ALWAYS TRIGGER outbox_capture_insert, ENABLE ALWAYS" in found.sentence

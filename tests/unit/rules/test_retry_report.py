@@ -1,0 +1,10 @@
+"""The report of a retry whose endpoint keeps its planned probe."""
+
+from relay.rules.operations.report import Report
+from relay.rules.operations.retry import leave_waiting
+
+
+def test_the_other_retried_jobs_of_the_endpoint_still_count() -> None:
+    report = Report("retry", dry_run=False, changed=5, destinations={"ep.1": 5})
+    leave_waiting(report, "ep.1", 3)
+    assert (report.changed, report.left, report.destinations) == (2, 3, {"ep.1": 2})
