@@ -208,10 +208,11 @@ class RetentionSection(Section):
 
 
 class RegistrySection(Section):
-    """What `relay sync` writes to the database."""
+    """The registry is the table of destinations and their topics, which `relay sync` writes to the database."""
 
     generation: Annotated[int, Field(ge=0, le=2**63 - 1), Number] = 0
-    """Number of the rollout. Increase it each time: a lower generation never overwrites a higher one."""
+    """Number of the rollout. Increase it each time: `relay sync` with a lower number changes nothing, so an old
+    deployment cannot undo a newer one."""
 
 
 _UrlPath = Annotated[
@@ -247,7 +248,7 @@ class WebSection(Section):
     """Token with which an application wakes a sleeping database by `POST /wake`. It opens nothing else."""
     wake_url: Annotated[str, AfterValidator(replicas_url)] | None = None
     """Address that leads to `port` of the running replicas, such as `http://relay:8080`. Commands, `relay portal` and a
-    stopping replica send wake requests there, with `wake_token` (docs/produce/waking.md)."""
+    stopping replica send wake requests there, with `wake_token` (docs/deploy/sleeping-databases.md)."""
     admin_path: _UrlPath = "/admin"
     """Path of the dashboard as browsers see it behind a reverse proxy, such as `/relay/admin`. Links, redirects and the
     cookie use it. Requests are accepted below this path and below `/admin`, so the proxy may pass on either."""

@@ -107,12 +107,12 @@ class Junction:
 
     def breakers(self, database: str) -> dict[str, tuple[State, float]]:
         """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
-        now_s, found = time.monotonic(), {}
+        now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
         for name, each in self._backlogs.items():
             flow = each.queue.flow_of(database, now_s)
             if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
-                # The probe is for another database, so the breaker is as good as open for this one.
-                found[name] = ("open" if state == "half_open" else state, flow.wait_s(now_s))
+                # The probe is for another database, and this one may sleep through its failure.
+                found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
         return found
 
     def expects_call(self) -> bool:

@@ -37,6 +37,7 @@ import math
 from typing import Literal
 
 from relay.model.delivery import Answer, ErrorClass, Result
+from relay.rules.backoff import doubled_s
 from relay.rules.flow.fleet_rate_limit import Share
 from relay.rules.flow.token_bucket import TokenBucket
 
@@ -142,6 +143,11 @@ class FlowControl:
     def wait_s(self, now_s: float) -> float:
         """Seconds until the states open and held end; 0 in the other states."""
         return 0.0 if self._closed else max(0.0, self._until_s - now_s)
+
+    @property
+    def has_opened(self) -> bool:
+        """Whether failures have opened the breaker since the window was last full. A Retry-After does not count."""
+        return self._open_s > 0
 
     def is_first_wait(self, now_s: float) -> bool:
         """Whether the state is open, for the shortest time."""
@@ -316,7 +322,7 @@ class FlowControl:
     def _failed(self, now_s: float, rng: float, *, probe: bool, outage: bool) -> None:
         self._failures += 1
         if probe or (self._closed and (outage or self._failures >= FAILURES_TO_OPEN)):
-            self._open_s = min(LONGEST_OPEN_S, max(FIRST_OPEN_S, 2 * self._open_s))
+            self._open_s = doubled_s(self._open_s, FIRST_OPEN_S, LONGEST_OPEN_S)
             self._closed = False
             self._waiting = "open"
             self.since_s, self._until_s = now_s, now_s + self._open_s * (1.0 + OPEN_JITTER * rng)
