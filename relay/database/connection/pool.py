@@ -148,8 +148,12 @@ class Database:
             await self._lender.release()
             await self._pool.wait(timeout=timeout_s)
         except PoolTimeout as error:
+            try:
+                server = server_name(self._login.dsn())
+            except errors.InvalidPassword as unreadable:
+                raise DatabaseUnavailableError(str(unreadable)) from error
             failed = self._login.refusal or f"could not be reached within {timeout_s:g} s{self._failure()}"
-            raise DatabaseUnavailableError(f"the database at {server_name(self._login.dsn())}: {failed}") from error
+            raise DatabaseUnavailableError(f"the database at {server}: {failed}") from error
 
     async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
         """Runs one statement in a transaction of its own and one round trip. Returns its rows."""

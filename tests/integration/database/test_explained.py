@@ -1,15 +1,18 @@
 """Errors of PostgreSQL and of its driver become sentences, unless they are bugs."""
 
+from pathlib import Path
+
 import psycopg
 import pytest
 from psycopg import errors
 from psycopg.types.json import Jsonb
 
 from relay.database.connection.faults import explained
+from relay.database.connection.pool import Database
 from relay.database.connection.raised import as_refusals
 from relay.database.connection.unstorable import traced_to
 from relay.database.store.refusals import translated
-from relay.errors import DatabaseUnavailableError, InvalidFieldError, RelayError
+from relay.errors import ConfigError, DatabaseUnavailableError, InvalidFieldError, RelayError
 from tests.conftest import Connection
 
 
@@ -66,3 +69,24 @@ async def test_adding_an_endpoint_before_the_first_sync_says_what_the_operator_m
 async def test_a_violated_check_of_no_argument_is_not_blamed_on_the_caller(connection: Connection) -> None:
     with pytest.raises(errors.CheckViolation), translated():
         await connection.execute(b"CREATE TEMP TABLE own (n int CHECK (n > 0)); INSERT INTO own VALUES (0)")
+
+
+async def test_a_pool_that_gets_no_connection_names_the_server(tmp_path: Path) -> None:
+    async with Database(f"host={tmp_path} dbname=app", name="test") as database:
+        with pytest.raises(DatabaseUnavailableError, match=f"the database at {tmp_path}.*could not be reached within"):
+            await database.wait(0.05)
+
+
+async def test_a_pool_whose_connection_string_has_become_unreadable_says_why(tmp_path: Path) -> None:
+    file = tmp_path / "dsn"
+    file.write_text(f"host={tmp_path} dbname=app")
+
+    def dsn() -> str:
+        if not file.exists():
+            raise ConfigError("database.dsn: the file does not exist")
+        return file.read_text()
+
+    async with Database(dsn, name="test") as database:
+        file.unlink()
+        with pytest.raises(DatabaseUnavailableError, match="the file does not exist"):
+            await database.wait(0.05)
