@@ -325,3 +325,14 @@ async def test_the_jobs_of_a_destination_stay_while_it_is_backfilled(jobs: Jobs,
     await jobs.connection.execute("UPDATE outbox.backfill SET ended_at = now()")
     await rules.scan(AGED)
     assert await rules.ended() == {id_: "expired"}
+
+
+async def test_a_settle_of_discards_beside_other_outcomes_writes_nothing(store: Store, jobs: Jobs) -> None:
+    await jobs.connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) VALUES ('a', 't', '1'), ('a', 't', '2')"
+    )
+    first, second = await claim(store)
+    discarded = Settlement(first, "discarded", charged=False, discard=Discard(first.id, "a", None, "expired"))
+    with pytest.raises(ValueError, match="cannot write discards together with other outcomes"):
+        await store.settle([discarded, done(second)])
+    assert await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'") == 2

@@ -168,6 +168,19 @@ async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_name
             assert "relay migrate" not in first
 
 
+@pytest.mark.long
+async def test_a_waiting_migration_reports_a_prepared_transaction(copy: str) -> None:
+    said: asyncio.Queue[str] = asyncio.Queue()
+    alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
+    async with await psycopg.AsyncConnection.connect(copy, autocommit=True) as other:
+        await other.execute("BEGIN; TABLE outbox.job; PREPARE TRANSACTION 'forgotten'")
+        migrating = asyncio.create_task(migrate(copy, alter, tell=said.put_nowait))
+        first = await said.get()
+        await other.execute("ROLLBACK PREPARED 'forgotten'")
+        await migrating
+    assert first == "waits for a prepared transaction (pg_prepared_xacts)"
+
+
 async def test_a_waiting_migration_reports_another_migration(copy: str, tmp_path: Path) -> None:
     async with await psycopg.AsyncConnection.connect(copy, application_name="relay migrate") as other:
         await other.execute("SELECT pg_advisory_xact_lock(122550254464888)")

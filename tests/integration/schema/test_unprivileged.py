@@ -29,10 +29,12 @@ async def test_only_the_owner_builds_the_indexes_for_endpoints(stranger: Connect
         await set_up_endpoints(stranger, lambda _: None, one_login=False)
 
 
-async def test_a_user_who_may_not_set_up_the_role_for_endpoints_is_told_so_and_goes_on(with_indexes: str) -> None:
+async def test_a_user_who_may_not_create_the_role_for_endpoints_is_told_so_and_goes_on(with_indexes: str) -> None:
     told: list[str] = []
-    async with await Connection.connect(with_indexes, autocommit=True) as connection:
-        # This role has no privilege in the outbox. With any, a GRANT would only warn.
-        await connection.execute("SET SESSION AUTHORIZATION pg_monitor")
+    async with (
+        await Connection.connect(with_indexes, autocommit=True) as connection,
+        connection.transaction(force_rollback=True),
+    ):
+        await connection.execute("ALTER ROLE outbox_endpoints RENAME TO hidden; SET LOCAL ROLE outbox_relay")
         await set_up_endpoints(connection, told.append, one_login=False)
     assert ["CREATE ROLE outbox_endpoints NOLOGIN" in each for each in told] == [True]
