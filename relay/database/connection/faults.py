@@ -14,7 +14,7 @@ from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
 CONFLICTS = (errors.UniqueViolation, errors.DeadlockDetected, errors.LockNotAvailable, errors.SerializationFailure)
 # The warnings that an event could not be written, and that a new definition of a capture ends its subscribers' events.
 # The transaction was committed all the same.
-EVENT_LOST = ("01R00", "01R01")
+OWN_WARNINGS = ("01R00", "01R01")
 # A standby refuses BEGIN READ WRITE with FeatureNotSupported.
 STANDBY = (errors.ReadOnlySqlTransaction, errors.FeatureNotSupported)
 # The server refuses this user's password or token.
@@ -55,7 +55,7 @@ ERRORS = (psycopg.Error, *UNAVAILABLE)
 _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
 # libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
 _REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
-_FULL = re.compile("too many (clients|connections)|remaining connection slots")
+FULL = re.compile("too many (clients|connections)|remaining connection slots")
 _PLAIN_NAME = re.compile("[a-z_][a-z0-9_]*")
 _AUDIT_ID_USED = (
     "the change cannot be recorded, and was not made: the sequence of outbox.operation gives ids that were used; "
@@ -98,7 +98,7 @@ def raise_if_cancelled() -> None:
 
 def is_full(error: Exception) -> bool:
     """Whether the server has refused a connection because it has none left."""
-    return _FULL.search(str(error)) is not None
+    return FULL.search(str(error)) is not None
 
 
 def raise_if_audit_id_used(error: Exception) -> None:

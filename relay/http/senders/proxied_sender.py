@@ -8,6 +8,7 @@ from types import TracebackType
 import httpx
 
 from relay.errors import ProxyDownError
+from relay.http.connections.dial import uses_tls
 from relay.http.connections.resolver import Resolver
 from relay.http.proxy.dial import ProxyDialler, Way
 from relay.http.proxy.health_check import ProxyWatch, fault_of
@@ -24,14 +25,17 @@ from relay.rules.requests.method_and_path import PLAIN
 _SLOW_S = 1.0
 # For the names of the proxy and of the test URL.
 _OWN_LOOK_UPS = 8
-# These occur before the proxy is asked.
+# The faults that occur before the proxy is asked.
 _BEFORE_PROXY = frozenset({ErrorClass.DNS, ErrorClass.EGRESS})
 
 OnChange = Callable[[ProxyFault | None], None]
 
 
 class ProxiedSender(EndpointSender):
-    """`template` has the settings of all endpoints. `on_change` is called as by `ProxyWatch`."""
+    """Sends to endpoints through the proxy. `template` has the settings of all endpoints.
+
+    `on_change` gets the fault when an outage of the proxy begins, and None when it ends.
+    """
 
     def __init__(self, budget: int, proxy: EndpointProxy, template: Destination, on_change: OnChange) -> None:
         super().__init__(budget)
@@ -91,7 +95,7 @@ class ProxiedSender(EndpointSender):
         return self._through_proxy(url, destination.egress, self._resolver)
 
     def _through_proxy(self, url: httpx.URL, policy: str | tuple[str, ...], resolver: Resolver) -> ProxyDialler:
-        secure = "https" in {url.scheme, httpx.URL(self._way.proxy.url).scheme}
+        secure = uses_tls(url, httpx.URL(self._way.proxy.url))
         return ProxyDialler(
             url,
             self._way,

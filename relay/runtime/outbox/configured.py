@@ -24,7 +24,7 @@ from relay.runtime.outbox.trunk import Trunk
 class Configured:
     """Claims, dispatches and delivers the jobs of `Process.destinations`.
 
-    `held_rows` is that of `Scout`, and `own_findings` that of `Beat`.
+    `held_rows` returns how many dead rows vacuum cannot remove, and `own_findings` what is wrong with this replica.
     """
 
     def __init__(
@@ -76,8 +76,7 @@ class Configured:
             self._fleet,
             queues=lambda: self.dispatcher.queues,
             on_change=self.dispatcher.reconsider,
-            on_routing_failure=lambda: self._loops.wake(LoopName.ROUTE),
-            on_expiring=lambda: self._loops.wake(LoopName.EXPIRE),
+            wake=self._loops.wake,
             idle=lambda: self.claims.idle,
             clock=trunk.clock,
             database=trunk.name,

@@ -98,7 +98,7 @@ class ServedDatabase:
             return "leaving"
         if outbox is None:
             return machine.refusal or ("asleep" if self._visitor.seen_s > -math.inf else "connecting")
-        faults = {each.fault[0] for each in outbox.loops if each.fault is not None}
+        faults = {each.fault for each in outbox.loops if each.fault is not None}
         schema = outbox.maintenance.sampler.schema
         if faults & {"database_away", "login_refused"}:
             return "unreachable"
@@ -142,6 +142,11 @@ class ServedDatabase:
     def was_visited(self) -> bool:
         """Whether its first visit has ended, with or without an answer."""
         return self._visitor.seen_s > -math.inf or self.tried.is_set()
+
+    @property
+    def paused(self) -> Sequence[str]:
+        """The destinations that were paused in it at the last visit."""
+        return self._visitor.paused
 
     @property
     def is_finished(self) -> bool:
