@@ -50,12 +50,12 @@ LONGEST_OPEN_S = 60.0
 OPEN_JITTER = 0.25
 RETRIES_SHARE = 0.75
 SHORTAGE_S = 1.0
-# A slot that stays taken for so long is not worth a database's waiting awake.
+# If slots stay taken for this many seconds, a database should sleep rather than wait for one.
 SLOW_S = 0.5
 
 
 def signal(result: Result) -> Signal:
-    """What an attempt says about its destination as a whole.
+    """Returns what an attempt's result says about the health of its destination.
 
     Failure: no usable answer, 5xx, 429, or a status that answers no request. Success: any other answer, 4xx
     included, since the receiver works and refuses only this job. Outage: there is no access token, and no other job can
@@ -71,7 +71,10 @@ def signal(result: Result) -> Signal:
 
 
 class FlowControl:
-    """The state machine above. Not thread-safe. `now_s` is any monotonic clock in seconds, and never decreases."""
+    """The state machine of one destination. Not thread-safe.
+
+    `now_s` is any monotonic clock in seconds, and never decreases.
+    """
 
     def __init__(
         self, max_in_flight: int, rate_per_s: float | None = None, retry_after_cap_s: float = 86_400.0
@@ -103,7 +106,7 @@ class FlowControl:
         self._short_window = 0
 
     def configure(self, max_in_flight: int, rate_per_s: float | None, retry_after_cap_s: float, now_s: float) -> None:
-        """Takes other limits in the same state. Jobs in flight beyond them finish first. A lower cap ends a hold."""
+        """Applies new limits, and keeps the state. Jobs in flight beyond them finish. A lower cap ends a hold."""
         full = self._window == self._max_in_flight
         self._limit(max_in_flight, rate_per_s, retry_after_cap_s, now_s)
         self._window = max_in_flight if full else min(self._window, max_in_flight)
@@ -135,7 +138,7 @@ class FlowControl:
         self._buckets = tuple(filter(None, (self._own, self._shared)))
 
     def state(self, now_s: float) -> State:
-        """The state in the table above."""
+        """Returns the breaker's state: closed, open, held or half_open. The module's docstring explains each."""
         if self._closed:
             return "closed"
         return self._waiting if now_s < self._until_s else "half_open"
@@ -150,7 +153,7 @@ class FlowControl:
         return self._open_s > 0
 
     def is_first_wait(self, now_s: float) -> bool:
-        """Whether the state is open, for the shortest time."""
+        """Whether the breaker is open and its wait is still FIRST_OPEN_S, not yet doubled by a further failure."""
         return self.state(now_s) == "open" and self._open_s <= FIRST_OPEN_S
 
     def free(self, now_s: float) -> int:
@@ -194,7 +197,7 @@ class FlowControl:
         return limited and (backlog or not self.free_alone(now_s, retry=retry))
 
     def is_moving(self, now_s: float) -> bool:
-        """Whether a slot has lately become free."""
+        """Whether a slot has become free within the last SLOW_S seconds."""
         return now_s - self.moved_s < SLOW_S
 
     def is_short(self, now_s: float) -> bool:

@@ -50,7 +50,7 @@ def concealed(result: Result) -> Result:
 
 
 def judged(attempt: AttemptResult, result: Result, destination: Destination, tenancy: Tenancy) -> AttemptResult:
-    """Returns the attempt as the table above changes it."""
+    """Applies the rules for endpoints, listed in the module's docstring, to an attempt's result and returns it."""
     settlement, signal = attempt.settlement, attempt.signal
     if signal == "neutral":
         return attempt
