@@ -25,6 +25,7 @@ from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.pipeline.settle import Settler
+from relay.pipeline.supersede import Superseder
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, retry
@@ -336,3 +337,28 @@ async def test_a_settle_of_discards_beside_other_outcomes_writes_nothing(store: 
     with pytest.raises(ValueError, match="cannot write discards together with other outcomes"):
         await store.settle([discarded, done(second)])
     assert await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'") == 2
+
+
+async def test_a_look_ahead_does_not_wait_for_versions_that_are_locked(
+    store: Store, jobs: Jobs, rules: Rules, database: str
+) -> None:
+    first, *later = await jobs.add_many(6, "e")
+    [job] = await claim(store)
+    async with await psycopg.AsyncConnection.connect(database) as locker:
+        await locker.execute("SELECT FROM outbox.job WHERE id = ANY (%s) FOR UPDATE", [later])
+        discard = await rules.look(job, width=1)
+    assert discard is not None
+    assert (discard.id, discard.reason) == (first, "superseded")
+
+
+async def test_the_lanes_that_do_not_fit_into_one_look_get_the_next(
+    store: Store, jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.pipeline.supersede._LANES_AT_ONCE", 2)
+    lanes = [await jobs.add_many(2, key) for key in "efg"]
+    seen: list[tuple[int, DiscardReason | None]] = []
+    superseder = Superseder(rules.discards, on_seen=lambda job, found: seen.append((job.id, found and found.reason)))
+    for job in await claim(store):
+        superseder.put(job, LATEST)
+    assert [await superseder.step(), await superseder.step()] == [0.0, math.inf]
+    assert seen == [(older, "superseded") for older, _ in lanes]

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 
+import psycopg
 import pytest
 from psycopg_pool import AsyncConnectionPool
 
@@ -115,3 +116,24 @@ async def test_a_cancelled_task_still_returns_its_connection(database: str, turn
         await asyncio.wait([waiter, returning])
         assert await lender.borrow() is only
         await pool.putconn(only)
+
+
+async def test_closing_the_pool_breaks_a_statement_that_waits(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("relay.database.connection.lender._GRACE_S", 0.0)
+    async with (
+        AsyncConnectionPool(
+            kwargs={"login": Login(database)}, connection_class=Connection, min_size=1, open=False
+        ) as pool,
+        await psycopg.AsyncConnection.connect(database, autocommit=True) as locker,
+    ):
+        await locker.execute("SELECT pg_advisory_lock(1)")
+        lender = Lender(pool, idle_s=60)
+        lent = await lender.borrow()
+        statement = asyncio.create_task(lent.execute("SELECT pg_advisory_xact_lock(1)"))
+        while not await Jobs(locker).value("SELECT pg_blocking_pids(%s)", lent.info.backend_pid):
+            pass
+        await pool.close()
+        await lender.close()
+        with pytest.raises(psycopg.OperationalError):
+            await statement
+        await lender.give_back(lent)

@@ -265,3 +265,7 @@ async def test_the_sweep_finds_a_stranded_lane_from_a_mark(sampler, pool, store,
     assert await marks.unfinished_since(pool, sampler.mark) is not None
     await sweeper_of(store, pool, sampler).repair_stranded()
     assert await jobs.statuses(stranded) == ["pending"]
+
+
+async def test_a_mark_from_before_a_restart_of_the_server_is_not_used(sampler, pool):
+    assert await marks.unfinished_since(pool, replace(sampler.mark, era="earlier")) is None

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import timedelta
 from typing import Any
 
+import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
@@ -228,3 +229,32 @@ async def test_what_cannot_be_replayed_is_refused_in_a_sentence(store: Store, jo
     assert await refusal(replays.stop(replay.id + 1, why=None)) == f"there is no replay {replay.id + 1}"
     await jobs.connection.execute("INSERT INTO outbox.destination (name, retired_at) VALUES ('a', now())")
     assert await refusal(replays.plan(Selection(destination="a"))) == "a is retired: no replica sends to it"
+
+
+async def test_a_locked_job_of_one_replay_delays_no_other_replay(
+    store: Store, jobs: Jobs, replaying: Replaying, database: str
+) -> None:
+    locked, free = await jobs.add(destination="a"), await jobs.add(destination="b")
+    await store.settle([done(job) for name in "ab" for job in await claim(store, name)])
+    replays = Replays(replaying.database, actor="ada", configured=["a", "b"])
+    for selection in (Selection(destination=name) for name in "ab"):
+        await replays.start(await replays.plan(selection), selection, rate_per_s=1e6, why=None)
+    async with await psycopg.AsyncConnection.connect(database) as locker:
+        await locker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
+        while await jobs.statuses(free) == ["done"]:
+            await replaying.replayer.step()
+        assert await jobs.statuses(locked, free) == ["done", "pending"]
+
+
+async def test_a_replay_counts_the_delivered_jobs_behind_a_full_batch_of_open_ones(
+    store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.maintenance.replay._CLOSED_AT_ONCE", 2)
+    await jobs.add_many(3)
+    await deliver(store)
+    replay = await replaying.start()
+    *_, last = await claim(store)
+    await store.settle([done(last)])
+    for _ in range(2):
+        await replaying.replayer.step()
+    assert (await replaying.replays.show(replay.id)).delivered == 1

@@ -113,3 +113,13 @@ async def test_dead_letters_are_kept_unless_they_have_an_age(connections: Databa
     await connection.execute(OLD, {"status": "dead", "count": 5})
     await retainer(connections).step()
     assert len(await left(connection)) == 5
+
+
+async def test_a_backlog_of_several_batches_is_deleted_oldest_first(
+    connections: Database, connection: Connection
+) -> None:
+    await connection.execute(OLD, {"status": "done", "count": 8})
+    retaining = retainer(connections)
+    for remaining in ([1, 2, 3, 4, 5], [1, 2], []):
+        await retaining.step()
+        assert await left(connection) == remaining

@@ -93,6 +93,18 @@ async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
     assert logged(caplog) == [("job_reclaimed", logging.WARNING)]
 
 
+@pytest.mark.usefixtures("at_once")
+async def test_a_full_batch_of_expired_leases_is_followed_by_the_next_without_a_pause(
+    store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sweep_module, "_FOUND_AT_ONCE", 2)
+    running = await expired(store, jobs, "a", lanes=3)
+    harness = Harness(store, "a")
+    assert await harness.sweeper.reclaim() == 0.0
+    assert await harness.sweeper.reclaim() > 0.0
+    assert sorted(harness.reclaimed) == [job.id for job in running]
+
+
 # The limit is earlier than the next regular sweep, after 10 s.
 @pytest.mark.parametrize("within_s", [math.inf, pytest.param(0.8 * SWEEP_S, marks=pytest.mark.timed)])
 async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(

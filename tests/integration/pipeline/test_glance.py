@@ -39,3 +39,15 @@ async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
     await insert(connection, 1)
     await Glance(store, replica.policy, crowded=lambda: crowded).step()
     assert replica.policy.next_claim_in_s() == next_claim_s
+
+
+async def test_it_ignores_the_jobs_of_a_destination_that_the_replica_does_not_have(
+    store: Store, connection: Connection
+) -> None:
+    replica = Surroundings()
+    replica.announce()
+    await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
+    replica.hears = False
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'other', '{}')")
+    await Glance(store, replica.policy, crowded=lambda: True).step()
+    assert replica.policy.next_claim_in_s() == math.inf

@@ -8,6 +8,7 @@ from dataclasses import replace
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from relay.model.sleep import Outage
 from relay.pipeline.dispatch import Stages
 from relay.pipeline.inlet import Inlet
 from relay.pipeline.junction import Junction
@@ -128,6 +129,20 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
         it.junction.dispatcher.detach("a")
         await until(lambda: set(it.running) == {("b", 1), ("b", 2)})
         assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
+
+
+async def test_a_database_that_stops_may_claim_nothing():
+    async with harness() as it:
+        it.a.stop()
+        assert [inlet.capacity("shop").jobs for inlet in (it.a, it.b)] == [0, 2]
+
+
+async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
+    async with harness() as it:
+        it.junction.recall(
+            "a", [Outage(name, failed_here=False, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")]
+        )
+        assert it.junction.held("a", retry=False) == ["shop"]
 
 
 def test_jobs_that_go_ahead_get_every_second_place():

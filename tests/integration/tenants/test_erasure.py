@@ -84,3 +84,15 @@ async def test_an_unrouted_job_is_not_routed_to_a_later_tenant(acme, connection)
     await added(acme)
     await route(acme.database, Routed(dry_run=False), actor="Ada")
     assert await rows(connection, "SELECT status, destination FROM outbox.job") == [("discarded", None)]
+
+
+async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, producer, connection, monkeypatch):
+    monkeypatch.setattr(erasure, "WIDTH", 2)
+    await added(acme)
+    for _ in range(5):
+        await job(producer, "acme")
+    await erasure.erase_tenant(acme)
+    await producer.execute("COMMIT")
+    await sweep(acme)
+    assert await column(connection, IDS) == []
+    assert await rows(connection, "SELECT tenant, awaited FROM outbox.erasure") == [("acme", None)]

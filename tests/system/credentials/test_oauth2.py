@@ -3,6 +3,7 @@
 import asyncio
 import ssl
 import time
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import parse_qs
 
@@ -10,7 +11,7 @@ import pytest
 import trustme
 from aiohttp import web
 
-from relay.errors import ExpiredError
+from relay.errors import ExpiredError, UnsentError
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls
 from relay.rules.access import token_renewal
@@ -246,6 +247,35 @@ async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: Setting) -
     with pytest.raises(ExpiredError):
         await oauth.sender.send(oauth.destination(), HEADERS, b"{}", expires_s)
     assert (len(oauth.identity.arrivals), oauth.receiver.arrivals) == (1, [])
+
+
+async def test_a_stop_ends_a_request_that_waits_for_its_token(oauth: Setting) -> None:
+    stopped = asyncio.Event()
+
+    async def late(arrival: Arrival) -> web.StreamResponse:
+        await stopped.wait()
+        return await oauth.provider.answer(arrival)
+
+    oauth.identity.answer = late
+    request = asyncio.create_task(oauth.send(deadline_s=600.0, connect_timeout_s=600.0))
+    await oauth.identity.wait_arrived(1)
+    oauth.sender.authenticators.stop()
+    with pytest.raises(UnsentError):
+        await request
+    stopped.set()
+    assert oauth.receiver.arrivals == []
+
+
+async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: Setting) -> None:
+    async def hang_up(connection: Connection) -> None:
+        await connection.request()
+
+    async with receiving(hang_up) as rude:
+        result = await oauth.sender.send(replace(oauth.destination(), url=rude.url()), HEADERS, b"{}")
+    assert isinstance(result, Fault)
+    assert result.error_class is ErrorClass.READ
+    assert outcome(await oauth.send()) == DELIVERED
+    assert len(oauth.identity.arrivals) == 1
 
 
 async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: Setting) -> None:

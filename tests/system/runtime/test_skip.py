@@ -1,6 +1,7 @@
 """With an invalid destination a replica does not start, unless it is told to skip it."""
 
 import json
+import signal
 
 from tests.conftest import Connection
 from tests.support.receiver import Receiver
@@ -48,3 +49,31 @@ async def test_a_skipped_destination_delays_no_other_and_its_jobs_wait(
     assert await rows(connection, untouched) == [("pending", 0, 0)]
     assert (await installation.command("sync")).code == 0
     assert await rows(connection, REGISTERED) == before
+
+
+async def test_a_reload_that_breaks_a_destination_in_use_is_refused(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
+    installation.configure({"good": valid, "bad": valid}, replica=skip)
+    replica = await installation.start()
+    installation.configure({"good": valid, "bad": {**valid, **INVALID}}, replica=skip)
+    replica.signal(signal.SIGHUP)
+    assert "destinations.bad.headers.Host" in (await replica.event("configuration_refused"))["why"]
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'bad', '{}')")
+    await until(connection, "SELECT status = 'done' FROM outbox.job")
+
+
+async def test_a_reload_skips_a_new_invalid_destination_and_says_so_once(
+    installation: Installation, receiver: Receiver
+) -> None:
+    valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
+    installation.configure({"good": valid}, replica=skip)
+    replica = await installation.start()
+    destinations = {"good": valid, "bad": {**valid, **INVALID}}
+    for name in ("second", "third"):
+        destinations[name] = valid
+        installation.configure(destinations, replica=skip)
+        replica.signal(signal.SIGHUP)
+        await replica.event("configuration_read", changed=[f"destinations.{name}"])
+    assert [each["destination"] for each in replica.logged("destination_skipped")] == ["bad"]

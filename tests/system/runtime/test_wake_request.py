@@ -1,5 +1,6 @@
 """The producers' package wakes a replica's sleeping database, long before the next visit."""
 
+import httpx
 import pytest
 
 from outbox_producer import Waker
@@ -34,3 +35,14 @@ async def test_a_wake_request_delivers_the_job_of_a_sleeping_database(
         Waker(f"http://127.0.0.1:{port}", TOKEN).wake(name)
         await receiver.wait_for(2)
         assert await replica.stop() == 0
+
+
+async def test_a_wake_request_for_an_unknown_database_is_answered_with_404(
+    installation: Installation, receiver: Receiver
+) -> None:
+    port = free_port()
+    installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
+    installation.configure({"shop": {"url": receiver.url()}}, web={"port": port})
+    await installation.start()
+    async with httpx.AsyncClient(headers={"Authorization": f"Bearer {TOKEN}"}, timeout=None) as client:  # noqa: S113
+        assert (await client.post(f"http://127.0.0.1:{port}/wake/south")).status_code == 404

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from relay.errors import ShortageError, UnsentError
-from relay.http.resources.cpu_wait import Wait
+from relay.http.resources.cpu_wait import MOST_S, Wait
 from relay.http.senders.sender import Sender
 from relay.http.tls import protocol
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
@@ -221,6 +221,16 @@ async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Cal
             with pytest.raises(UnsentError):
                 await request
         assert sender.handshakes.waiting == 0
+
+
+async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_connection(
+    sender: Sender, site: Site
+) -> None:
+    wait, site.handler = Wait(site.destination()), Connection.until_lost
+    wait.add(MOST_S + 1)
+    with pytest.raises(ShortageError, match="CPU time"):
+        await sender.send(site.destination(), [*HEADERS, ("Authorization", "")], b"{}", wait=wait)
+    assert (sender.handshakes.full, sender.pool.busy, len(sender.pool.idle)) == (1, 0, 0)
 
 
 async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: Site) -> None:

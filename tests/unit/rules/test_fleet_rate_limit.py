@@ -267,3 +267,9 @@ class AnyFleet(RuleBasedStateMachine):
 @pytest.mark.parametrize("histories", long_except([10, 60], 10))
 def test_any_fleet_keeps_its_limit(histories: int) -> None:
     run_state_machine_as_test(AnyFleet, settings=settings(max_examples=histories, stateful_step_count=25))
+
+
+def test_a_replica_takes_no_share_of_a_limit_that_only_another_has() -> None:
+    limits = {"one": {SHOP: 10.0}, "two": {SHOP: 10.0, "mail": 10.0}}
+    peers = [Peer(name, knows=True, rate_totals=totals, held={}) for name, totals in limits.items()]
+    assert Shares("one").after_beat(0.0, peers) == {SHOP: Share(5.0, ALIVE_S)}

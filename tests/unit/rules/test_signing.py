@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from standardwebhooks.webhooks import Webhook, WebhookVerificationError
 
-from relay.rules.requests.signing import secret_bytes, signature
+from relay.model.destination import Signature
+from relay.rules.requests.signing import hmac_headers, secret_bytes, signature
 
 SPEC_SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
@@ -103,3 +104,7 @@ def test_an_invalid_secret_is_refused_and_not_shown(text: str, fault: str) -> No
 def test_any_text_is_a_valid_secret_or_a_value_error(text: str) -> None:
     with contextlib.suppress(ValueError):
         assert 24 <= len(secret_bytes("whsec_" + text)) <= 64
+
+
+def test_a_signature_without_a_header_adds_no_hmac() -> None:
+    assert list(hmac_headers(Signature(None, b"secret", timestamp_header="X-Time"), "key", 1, b"{}")) == []

@@ -6,7 +6,9 @@ from itertools import product
 
 import pytest
 
-from relay.rules.databases.visit_schedule import Activity, next_visit_in_s, tidy_s
+from relay.model.destination import Destination
+from relay.model.sleep import Visited
+from relay.rules.databases.visit_schedule import Activity, lacks_sync, next_visit_in_s, tidy_s
 
 
 @pytest.mark.parametrize("epoch_s", [0.0, 59.9, 1_800_000_000.25])
@@ -76,3 +78,10 @@ def test_a_database_with_steady_work_keeps_its_place_through_a_short_pause():
 
 def test_work_before_a_long_pause_does_not_count_as_steady():
     assert active_at(*range(11), 20).has_ended(20.5, wanted=True)
+
+
+@pytest.mark.parametrize(("generation", "lacks"), [(1, False), (2, False), (3, True)])
+def test_a_database_lacks_a_sync_only_if_the_configuration_has_a_later_generation(generation, lacks):
+    found = Visited(*[None] * len(Visited._fields))._replace(generation=2, subscribed=True)
+    destinations = [Destination("shop", "http://127.0.0.1/")]
+    assert lacks_sync(found, destinations, endpoints=False, generation=generation) is lacks

@@ -9,8 +9,9 @@ from aiohttp import web as http
 from opentelemetry.sdk.trace import ReadableSpan
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
+from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer, Job, Settlement
-from relay.model.destination import Destination, RequestForm
+from relay.model.destination import Destination, OAuth2, RequestForm
 from relay.pipeline.deliver import Deliverer, Send
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
@@ -167,6 +168,16 @@ async def test_only_sampled_failures_have_a_trace_id(sampling: Sampling) -> None
     [span] = await lab.spans()
     assert span.context is not None
     assert [failure and failure.trace_id for failure in failures] == [f"{span.context.trace_id:032x}", None]
+
+
+async def test_an_attempt_that_a_stop_keeps_from_being_sent_has_the_outcome_released(sampling: Sampling) -> None:
+    lab = sampling()
+    async with Sender() as sender, Receiver() as provider:
+        sender.authenticators.stop()
+        guarded = provider.destination(auth=OAuth2(provider.url("/token"), "id", "secret"))
+        [settlement] = await lab.deliver(SAMPLED, send=lambda _shop, *request: sender.send(guarded, *request))
+    [span] = await lab.spans()
+    assert (settlement.charged, (span.attributes or {})["outbox.outcome"]) == (False, "released")
 
 
 async def test_a_cancelled_attempt_has_the_outcome_released(sampling: Sampling) -> None:

@@ -1,0 +1,40 @@
+"""The time in signatures follows the database's clock."""
+
+import logging
+import math
+import random
+
+import pytest
+
+from relay.database.store import clock as clock_module
+from relay.database.store.clock import Clock
+from relay.maintenance.gauges import Sampler
+from relay.telemetry.tally import Tally
+from tests.support.logged import records
+
+
+async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
+    open_database, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(clock_module, "_SLOWEST_REPLY_S", -1.0)
+    database, clock = await open_database(), Clock()
+    async with database.transaction() as transaction:
+        await clock.compare(transaction)
+        first_s = clock.offset_s
+        await clock.compare(transaction)
+    assert first_s is not None
+    assert clock.offset_s == first_s
+
+
+async def test_clocks_that_differ_and_agree_again_are_logged_once_each(
+    open_database, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    sampler = Sampler(
+        await open_database(), Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1)
+    )
+    for tolerance_s in (-1.0, -1.0, math.inf, math.inf):
+        monkeypatch.setattr(clock_module, "TOLERANCE_S", tolerance_s)
+        await sampler.step()
+    logged = [each.getMessage() for each in records(caplog)]
+    assert [name for name in logged if name.startswith("clock_")] == ["clock_differs", "clock_agrees"]

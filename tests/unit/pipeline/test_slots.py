@@ -1,0 +1,21 @@
+"""Destinations that wait for a slot of the connection budget are woken when they get one."""
+
+import asyncio
+import time
+
+from relay.model.destination import Destination
+from relay.pipeline.queue import DestinationQueue
+from relay.pipeline.slots import SharedSlots
+from relay.rules.flow.fair_slots import CROWD_ABOVE, SLOTS_A_ROUND, FairSlots
+
+
+async def test_a_crowd_of_failing_destinations_gets_its_next_round_although_no_request_ends() -> None:
+    slots, admitted = SharedSlots(FairSlots(1_000)), asyncio.Queue[str]()
+    slots.on_admitted[""] = admitted.put_nowait
+    queues = [DestinationQueue(Destination(f"d{n}", "http://127.0.0.1/")) for n in range(CROWD_ABOVE + 1)]
+    for queue in queues:
+        slots.rule.presume(queue.account, failures=10)
+    now_s = time.monotonic()
+    waiting = [queue.account.name for queue in queues if not slots.take_one(queue, now_s)]
+    assert len(waiting) == len(queues) - SLOTS_A_ROUND
+    assert [await admitted.get() for _ in waiting] == waiting
