@@ -72,13 +72,14 @@ class Reloader:
 
     async def _reload(self, *, requested: bool) -> None:
         try:
-            wanted, usable = await asyncio.to_thread(self._load)
+            wanted, usable, skipped = await asyncio.to_thread(self._load)
         except ConfigError as error:
             self._refuse(str(error), requested=requested)
             await self._renew_secrets()
             return
         changed = await asyncio.to_thread(difference, self._configuration, wanted)
-        if changed:
+        # A skipped destination is no part of the difference.
+        if changed or skipped != self._skipped:
             self._apply(wanted, usable)
         if changed or requested or self._refused_why:
             restart = needs_restart(self._started_with, wanted.settings)
@@ -100,8 +101,8 @@ class Reloader:
                 self._apply(Configuration(settings, after), live(settings, self._started_with))
                 event(logging.INFO, "secrets_renewed", destinations=names)
 
-    def _load(self) -> tuple[Configuration, Settings]:
-        """Returns the configuration on disk, and the settings that can be used without a restart.
+    def _load(self) -> tuple[Configuration, Settings, Mapping[str, str]]:
+        """Returns the configuration on disk, the settings that can be used without a restart, and what they skip.
 
         Raises ConfigError if it is invalid, or breaks a destination that is in use.
         """
@@ -109,11 +110,12 @@ class Reloader:
         settings = load(Path(file) if file else None)
         usable = live(settings, self._started_with)
         in_use = {each.name for each in self._configuration.destinations}
-        if broken := [why for name, why in usable.broken_destinations().items() if name in in_use]:
+        skipped = usable.broken_destinations()
+        if broken := [why for name, why in skipped.items() if name in in_use]:
             raise ConfigError("\n".join(broken))
         destinations = usable.resolved_destinations()
         self._replica.process.senders.configured.read(destinations)
-        return Configuration(settings, destinations), usable
+        return Configuration(settings, destinations), usable, skipped
 
     def _apply(self, wanted: Configuration, usable: Settings) -> None:
         self._replica.configure(usable, wanted.destinations)

@@ -10,6 +10,7 @@ from tests.support.table import rows, until
 
 INVALID = {"headers": {"Host": "other.example"}}
 REGISTERED = "SELECT name, topics, retired_at IS NULL FROM outbox.destination ORDER BY name"
+REPORTED = "SELECT array_agg(strpos(r::text, 'configuration_refused') > 0) = %s FROM outbox.replica r"
 
 
 async def test_an_invalid_destination_keeps_the_replica_from_starting(
@@ -77,3 +78,27 @@ async def test_a_reload_skips_a_new_invalid_destination_and_says_so_once(
         replica.signal(signal.SIGHUP)
         await replica.event("configuration_read", changed=[f"destinations.{name}"])
     assert [each["destination"] for each in replica.logged("destination_skipped")] == ["bad"]
+
+
+async def test_a_reload_that_only_adds_an_invalid_destination_says_so(
+    installation: Installation, receiver: Receiver
+) -> None:
+    valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
+    installation.configure({"good": valid}, replica=skip)
+    replica = await installation.start()
+    installation.configure({"good": valid, "bad": {**valid, **INVALID}}, replica=skip)
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read")
+    assert [each["destination"] for each in replica.logged("destination_skipped")] == ["bad"]
+
+
+async def test_the_finding_about_a_skipped_destination_ends_when_it_is_removed(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
+    installation.configure({"good": valid, "bad": {**valid, **INVALID}}, replica=skip)
+    replica = await installation.start()
+    await until(connection, REPORTED, [True])
+    installation.configure({"good": valid}, replica=skip)
+    replica.signal(signal.SIGHUP)
+    await until(connection, REPORTED, [False])
