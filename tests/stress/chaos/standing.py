@@ -21,6 +21,7 @@ _PATIENCE_S = 60.0
 _SLEPT_THROUGH_S = 16.0
 _TRIES = 4
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
+_AWAKE = b"SELECT name FROM outbox.replica WHERE seen_at > now() - interval '6 s'"
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 
 
@@ -105,6 +106,8 @@ class Standing:
         end_s = time.monotonic() + 3 * _PATIENCE_S
         while await self._has_running() and time.monotonic() < end_s:
             await asyncio.sleep(0.3)
+        if site.installation.wakes:
+            await self._fall_asleep()
         # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
         await self._remedies([each for each in self._incidents if each.has_jobs and each.name != "unrouted"], verdict)
         await site.operators.replay(self._rng.choice(site.served()), STEADY)
@@ -114,6 +117,15 @@ class Standing:
             site.fleet.reload()
             # A replica learns of the new destination from its file.
             await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=site.installation.reload_s)
+
+    async def _fall_asleep(self) -> None:
+        """Gives the databases time to fall asleep, since one that is awake notices a remedy without being told."""
+        site, end_s = self._site, time.monotonic() + _SLEPT_THROUGH_S
+        if "misconfigured" in self._excuses:
+            # The replica visits every database when it has read its corrected file.
+            await self._until(lambda: False, site.installation.reload_s)
+        while any([await each.rows(_AWAKE) for each in site.served()]) and time.monotonic() < end_s:
+            await asyncio.sleep(1.0)
 
     async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
         """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
