@@ -15,14 +15,20 @@ PROGRAM = Path("/usr/sbin/pgbouncer")
 
 @contextmanager
 def pgbouncer(
-    sandbox: Sandbox, dsn: str, users: Sequence[str] = (), mode: str = "transaction", further: str = ""
+    sandbox: Sandbox,
+    dsn: str,
+    users: Sequence[str] = (),
+    mode: str = "transaction",
+    *,
+    further: str = "",
+    port: int = 0,
 ) -> Iterator[str]:
     """Yields a DSN for `dsn` through the pooler, which accepts the user postgres and `users`.
 
     The server's other databases have their own names. `further` lines end the pooler's file.
     """
     server_dsn = psycopg.conninfo.conninfo_to_dict(dsn)
-    port, address = free_port(), f"host={server_dsn['host']} port={server_dsn['port']}"
+    port, address = port or free_port(), f"host={server_dsn['host']} port={server_dsn['port']}"
     auth_file, settings = sandbox.path / f"users-{port}.txt", sandbox.path / f"pgbouncer-{port}.ini"
     auth_file.write_text("".join(f'"{user}" ""\n' for user in ("postgres", *users)))
     settings.write_text(

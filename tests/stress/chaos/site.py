@@ -11,7 +11,6 @@ from functools import partial
 from pathlib import Path
 
 import trustme
-from psycopg.conninfo import conninfo_to_dict
 
 from relay.local.sandbox import Sandbox
 from tests.stress.chaos import settings, stalls
@@ -26,6 +25,7 @@ from tests.stress.chaos.oracle import Blow
 from tests.stress.chaos.receiver import Receiver
 from tests.support.configuration import Groups, merged
 from tests.support.pooler import pgbouncer
+from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 
 #: After an error, a loop of a replica tries again within 5 s and a half of that.
@@ -68,10 +68,10 @@ class Site:
                 each.ended_s = time.monotonic() + RECONNECT_S
 
     @contextlib.asynccontextmanager
-    async def outage(self, server: Server) -> AsyncIterator[None]:
+    async def outage(self, server: Server, since: datetime | None = None) -> AsyncIterator[None]:
         """Takes the server's turn for a fault during which no replica can write an outcome there."""
         async with server.turn:
-            began = datetime.now(UTC)
+            began = since or datetime.now(UTC)
             yield
             for member in self.members:
                 if member.server is server:
@@ -82,7 +82,9 @@ class Site:
 async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator[Site]:
     """Yields the installation, synced and with its replicas started. Its application has not started."""
     async with contextlib.AsyncExitStack() as stack:
-        servers = [_server(stack, installation) for _ in range(3 if installation.has("databases") else 1)]
+        homes = [stack.enter_context(Sandbox()) for _ in range(3 if installation.has("databases") else 1)]
+        servers = [_server(stack, home, installation) for home in homes]
+        poolers = await stack.enter_async_context(contextlib.AsyncExitStack())
         await asyncio.gather(*(server.prepare(installation) for server in servers))
         shaped = settings.shaped(installation)
         receiver = Receiver(installation.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
@@ -114,16 +116,36 @@ async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator
             await fleet.start(name)
         stack.callback(asyncio.create_task(stalls.watch(fleet.pids, journal.stalls)).cancel)
         operators = Operators(fleet, journal, commands_wake=installation.commands_wake)
-        yield Site(installation, servers, members, listing, receiver, balancer, fleet, operators, journal)
+        site = Site(installation, servers, members, listing, receiver, balancer, fleet, operators, journal)
+        for home, server in zip(homes, servers, strict=True) if installation.has("pooler") else ():
+            stack.callback(asyncio.create_task(_restart_pooler(site, poolers, home, server)).cancel)
+        yield site
 
 
-def _server(stack: contextlib.AsyncExitStack, installation: Installation) -> Server:
-    home = stack.enter_context(Sandbox())
+def _server(stack: contextlib.AsyncExitStack, home: Sandbox, installation: Installation) -> Server:
     postgres = stack.enter_context(Postgres(home, tcp=True, options=_SERVER))
-    if not installation.has("pooler"):
-        return Server(postgres, postgres.port)
-    pooled = stack.enter_context(pgbouncer(home, postgres.dsn(), (LOGIN, LISTENER), further=_POOLER))
-    return Server(postgres, int(conninfo_to_dict(pooled)["port"]))
+    server = Server(postgres, free_port() if installation.has("pooler") else postgres.port)
+    if installation.has("pooler"):
+        _start_pooler(stack, home, server)
+    return server
+
+
+def _start_pooler(stack: contextlib.AsyncExitStack, home: Sandbox, server: Server) -> None:
+    stack.enter_context(pgbouncer(home, server.postgres.dsn(), (LOGIN, LISTENER), further=_POOLER, port=server.port))
+
+
+async def _restart_pooler(site: Site, stack: contextlib.AsyncExitStack, home: Sandbox, server: Server) -> None:
+    """PgBouncer 1.18 can crash when a client gives up a cancel request, which then counts as an outage."""
+    while True:
+        began = datetime.now(UTC)
+        await asyncio.sleep(0.5)
+        try:
+            (await asyncio.open_connection("127.0.0.1", server.port))[1].close()
+        except ConnectionRefusedError:
+            print("the pooler has crashed, and is started again")
+            with site.excused(server):
+                async with site.outage(server, since=began):
+                    await asyncio.to_thread(_start_pooler, stack, home, server)
 
 
 def _tls(folder: Path) -> tuple[ssl.SSLContext, Path]:
