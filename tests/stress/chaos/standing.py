@@ -21,7 +21,8 @@ _PATIENCE_S = 60.0
 _SLEPT_THROUGH_S = 16.0
 _TRIES = 4
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
-_AWAKE = b"SELECT name FROM outbox.replica WHERE seen_at > now() - interval '6 s'"
+# A replica that has left maintenance to another one comes back after 15 s.
+_LATELY_SEEN = b"SELECT 1 FROM outbox.visit WHERE seen_at > now() - interval '17 s'"
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 
 
@@ -119,12 +120,9 @@ class Standing:
             await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=site.installation.reload_s)
 
     async def _fall_asleep(self) -> None:
-        """Gives the databases time to fall asleep, since one that is awake notices a remedy without being told."""
-        site, end_s = self._site, time.monotonic() + _SLEPT_THROUGH_S
-        if "misconfigured" in self._excuses:
-            # The replica visits every database when it has read its corrected file.
-            await self._until(lambda: False, site.installation.reload_s)
-        while any([await each.rows(_AWAKE) for each in site.served()]) and time.monotonic() < end_s:
+        """Lets the first database fall asleep for good, since a replica that visits notices a remedy untold."""
+        end_s = time.monotonic() + _PATIENCE_S / 2
+        while await self._site.members[0].rows(_LATELY_SEEN) and time.monotonic() < end_s:
             await asyncio.sleep(1.0)
 
     async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
