@@ -21,6 +21,8 @@ _PATIENCE_S = 60.0
 _SLEPT_THROUGH_S = 16.0
 _TRIES = 4
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
+# A replica that has left maintenance to another one comes back after 15 s.
+_LATELY_SEEN = b"SELECT 1 FROM outbox.visit WHERE seen_at > now() - interval '17 s'"
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 
 
@@ -105,6 +107,8 @@ class Standing:
         end_s = time.monotonic() + 3 * _PATIENCE_S
         while await self._has_running() and time.monotonic() < end_s:
             await asyncio.sleep(0.3)
+        if site.installation.wakes:
+            await self._fall_asleep()
         # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
         await self._remedies([each for each in self._incidents if each.has_jobs and each.name != "unrouted"], verdict)
         await site.operators.replay(self._rng.choice(site.served()), STEADY)
@@ -114,6 +118,12 @@ class Standing:
             site.fleet.reload()
             # A replica learns of the new destination from its file.
             await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=site.installation.reload_s)
+
+    async def _fall_asleep(self) -> None:
+        """Lets the first database fall asleep for good, since a replica that visits notices a remedy untold."""
+        end_s = time.monotonic() + _PATIENCE_S / 2
+        while await self._site.members[0].rows(_LATELY_SEEN) and time.monotonic() < end_s:
+            await asyncio.sleep(1.0)
 
     async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
         """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
