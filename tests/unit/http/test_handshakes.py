@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.errors import ShortageError, UnsentError
+from relay.errors import ExpiredError, ShortageError, UnsentError
 from relay.http.resources.cpu_wait import MOST_S, Wait
 from relay.http.senders.sender import Sender
 from relay.http.tls import protocol
@@ -231,6 +231,14 @@ async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_conn
     with pytest.raises(ShortageError, match="CPU time"):
         await sender.send(site.destination(), [*HEADERS, ("Authorization", "")], b"{}", wait=wait)
     assert (sender.handshakes.full, sender.pool.busy, len(sender.pool.idle)) == (1, 0, 0)
+
+
+async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sender, site: Site) -> None:
+    expires_s = time.monotonic() + 0.1
+    occupy(sender, "shop", 0.2)
+    with pytest.raises(ExpiredError):
+        await sender.send(site.destination(), [*HEADERS, ("Authorization", "")], b"{}", expires_s)
+    assert (sender.pool.busy, len(sender.pool.idle)) == (0, 0)
 
 
 async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: Site) -> None:
