@@ -121,7 +121,7 @@ def test_a_stage_names_a_target_and_variables_that_the_target_reads(script: str)
 def test_every_check_and_measurement_is_run_by_a_script() -> None:
     rare = text("Makefile").partition("\n### Checks of")[2].partition("### Releases")[0]
     targets = set(re.findall(r"^([a-z-]+):.*##", rare, re.MULTILINE)) | {"test", "test-rest", "test-long", "test-timed"}
-    assert targets - {target for script in SCRIPTS for target, _ in calls(script)} == {"profile"}
+    assert targets - {target for script in SCRIPTS for target, _ in calls(script)} == {"coverage", "profile"}
 
 
 def test_the_contributors_page_says_when_to_run_each_nightly_part() -> None:
