@@ -263,12 +263,10 @@ class Destinations:
 
     async def served(self) -> set[str] | None:
         """Returns the destinations that a live or visiting replica has, or None if there is no such replica."""
-        replicas, visits, conditions = await self._database.transact(
-            ("replicas", {}), ("last_visit", {}), ("conditions", {"destinations": None})
-        )
+        replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
         if sleep := asleep(visits, replicas):
             return set(sleep.destinations)
-        return {row.name for row in conditions} if replicas else None
+        return {name for row in replicas for name in row.destinations} if replicas else None
 
 
 def no_such_destination(destination: str, known: Collection[str]) -> str:

@@ -34,9 +34,12 @@ def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
 
 
 def unpublished(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Condition | None:
-    """Returns the condition of a destination that no live replica has; None if nobody serves the database."""
-    if replicas or not visits:
-        return Condition() if replicas else None
+    """Returns the condition of a destination that conditions.sql has not found; None if nobody serves the database."""
+    if replicas:
+        # A replica may have left since `replicas` was read, as happens whenever the database falls asleep.
+        return Condition(sum(name in each.destinations for each in replicas))
+    if not visits:
+        return None
     [visit] = visits
     states = [visit.breakers[name]] if name in visit.breakers else []
     return replace(summarise(0, states, visit.now_epoch_s), asleep=name in visit.destinations)

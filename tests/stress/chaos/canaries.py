@@ -31,6 +31,8 @@ class Canaries(Producer):
     ) -> None:
         super().__init__(dsn, f"{installation.seed}{database}-canaries", database=database)
         self.bound_s = installation.bound_s(quiet=quiet)
+        #: The id of its newest job for the steady destination.
+        self.last_job = 1
         self._journal = journal
         self._origin = origin
         broken = [each.name for each in installation.broken if each.has_jobs]
@@ -50,7 +52,7 @@ class Canaries(Producer):
         if self._has_endpoint and self._rng.random() < 0.5:
             jobs[STEADY_ENDPOINT] = await self._job(connection, tenants.CATALOGUE[0], STEADY)
         await connection.commit()
-        self.committed += 1
+        self.committed, self.last_job = self.committed + 1, jobs[STEADY]
         self.on_commit()
         for name, id_ in jobs.items():
             self._journal.expected.append(Expected(self._database, name, id_, time.monotonic(), self.bound_s))

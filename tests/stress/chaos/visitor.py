@@ -19,7 +19,7 @@ from tests.stress.chaos.marks import marked
 from tests.stress.chaos.tenants import TENANTS
 
 _BEARER = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
-# Every database has jobs with these ids.
+# Every database has jobs with these ids, unless an early crash has skipped them.
 _IDS = range(1, 20)
 
 
@@ -71,8 +71,13 @@ class Visitor:
             with contextlib.suppress(ClientError, TimeoutError):
                 await part(database, tenant)
 
+    def _job(self, database: str) -> int:
+        """An id that other databases have too, or one that is sure to have a mark."""
+        [member] = (each for each in self._members if each.name == database)
+        return self._rng.choice((self._rng.choice(_IDS), member.canaries.last_job))
+
     async def _api(self, database: str, tenant: str) -> None:
-        for path in (f"jobs/{self._rng.choice(_IDS)}", f"tenants/{tenant}/endpoints"):
+        for path in (f"jobs/{self._job(database)}", f"tenants/{tenant}/endpoints"):
             await self._read("API", database, f"/admin/api/v1/databases/{database}/{path}", _BEARER)
 
     async def _dashboard(self, database: str, _: str) -> None:
@@ -81,7 +86,7 @@ class Visitor:
             [token] = re.findall(r'name="form_token" value="([^"]+)"', form.text)
             fields = {"form_token": token, "token": ADMIN_TOKEN}
             self._login = (await self._ask("POST", "/admin/login", {"Cookie": form.cookie}, fields)).cookie
-        for path in (f"jobs/{self._rng.choice(_IDS)}", "endpoints"):
+        for path in (f"jobs/{self._job(database)}", "endpoints"):
             await self._read("dashboard", database, f"/admin/databases/{database}/{path}", {"Cookie": self._login})
 
     async def _portal(self, database: str, tenant: str) -> None:

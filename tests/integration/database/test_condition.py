@@ -1,0 +1,17 @@
+"""`relay status` reads the replicas and their conditions with two statements, between which a replica may leave."""
+
+import pytest
+
+from relay.operator.status.sleep import unpublished
+
+JOIN = "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
+
+
+@pytest.mark.parametrize(("destination", "served_by"), [("shop", 1), ("mail", 0)])
+async def test_a_replica_that_has_just_left_still_counts_for_its_destinations(
+    connection, open_database, destination, served_by
+):
+    await connection.execute(JOIN)
+    [replicas] = await (await open_database()).transact(("replicas", {}))
+
+    assert unpublished(destination, [], replicas).replicas == served_by
