@@ -12,6 +12,8 @@ OWN_KEY = "(replica)"
 #: The subject of the findings about the list of databases.
 LIST = "databases.listed"
 _LONGEST_CAUSE = 500
+# A restart or a failover of the list's server takes less.
+_LASTING_S = 300.0
 _SUBJECTS: Mapping[Code, str] = {
     "configuration_refused": "configuration",
     "database_list_faulty": LIST,
@@ -43,6 +45,12 @@ class OwnFindings:
     def published(self) -> list[dict[str, object]]:
         """Returns the findings as JSON values."""
         return [{"code": code, "cause": cause, "since": since} for code, (cause, since) in self._causes.items()]
+
+    def for_visits(self, now_epoch_s: float) -> list[dict[str, object]]:
+        """Returns those that a visit records. It leaves out a new fault of the list, which it would long outlast."""
+        fault = self._causes.get("database_list_faulty")
+        is_new = fault is not None and now_epoch_s - fault[1] < _LASTING_S
+        return [each for each in self.published() if not (is_new and each["code"] == "database_list_faulty")]
 
 
 def received(published: Sequence[Mapping[str, Any]]) -> list[Finding]:

@@ -70,7 +70,12 @@ class ServedDatabases:
         self._faults.report(self._process.directory)
         # The faults themselves may name a database, which the others must not learn of.
         cause = _FAULTY if of_list(self._process.directory) else None
-        self._process.findings.note("database_list_faulty", cause, time.time())
+        findings, now_epoch_s = self._process.findings, time.time()
+        recorded = findings.for_visits(now_epoch_s)
+        findings.note("database_list_faulty", cause, now_epoch_s)
+        if findings.for_visits(now_epoch_s) != recorded:
+            for each in self.by_name.values():
+                each.report()
         self._follow_and_start()
         self.has_list = True
         listed = self._process.settings.databases.listed

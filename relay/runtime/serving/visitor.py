@@ -184,7 +184,8 @@ class Visitor:
         return Answer(work, found.identity, found)
 
     def _parameters(self, *, waking: bool) -> Parameters:
-        process, name, findings = self._process, self._section.name, self._process.findings.published()
+        process, name = self._process, self._section.name
+        findings = process.findings.for_visits(time.time())
         return {
             "name": process.locked_by,
             "version": __version__,

@@ -1,9 +1,11 @@
-"""Commands can tell that the jobs of a sleeping database wait for a destination that has failed in another one."""
+"""The findings that visits leave in a sleeping database: that its jobs are held back, and none that has ended."""
 
 import json
 
 import pytest
 
+from tests.support.databases import run
+from tests.support.listing import Control
 from tests.support.receiver import status
 from tests.system.sleep.sleepers import eventually
 
@@ -65,3 +67,20 @@ async def test_a_resume_ends_the_finding_before_a_replica_has_read_it(site):
 async def test_only_the_database_with_a_waiting_job_names_the_retry_after(site):
     assert "Retry-After" in await printed(site, "south", "job", "show", "2")
     assert "Retry-After" not in await printed(site, "west", "status")
+
+
+async def test_a_short_fault_of_the_list_leaves_no_finding_in_a_database_that_was_visited_meanwhile(site, several):
+    dsns = several("north", "west", "control")
+    control = Control(dsns["control"])
+    await control.create()
+    await control.add("west", dsns["west"])
+    await site.configure({"north": dsns["north"]}, endpoints=None, databases=control.section)
+    replica = await site.start_asleep()
+    await run(control.dsn, "ALTER TABLE tenants RENAME TO customers")
+    await replica.event("database_list_refused")
+    await visit(site, "north")
+
+    await run(control.dsn, "ALTER TABLE customers RENAME TO tenants")
+    await replica.event("database_list_read")
+
+    assert await findings(site, "north") == []
