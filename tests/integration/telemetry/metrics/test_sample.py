@@ -185,10 +185,17 @@ async def test_dead_rows_of_the_job_table_are_counted(connection: Connection, co
     assert (await taken(connections[0]))["relay.table.dead_rows", "", ""] >= before + 30
 
 
+async def until_nothing_holds_back_vacuum(database: Database) -> None:
+    """Takes samples until one is free of holders. A connection that opens, or an ANALYZE, is one for a moment."""
+    async with asyncio.timeout(30):
+        while (gauges := await taken(database))["relay.vacuum.held", "", ""] or gauges["relay.vacuum.horizon", "", ""]:
+            await asyncio.sleep(0.02)
+
+
 async def test_an_open_transaction_holds_back_vacuum(
     connection: Connection, connections: list[Database], database: str
 ) -> None:
-    assert (await taken(connections[0]))["relay.vacuum.held", "", ""] == 0
+    await until_nothing_holds_back_vacuum(connections[0])
     async with await type(connection).connect(database) as other:
         await other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await other.execute("SELECT 1 FROM outbox.job")
@@ -226,13 +233,12 @@ async def test_a_running_vacuum_does_not_hold_back_vacuum(
             vacuum = asyncio.create_task(other.execute("VACUUM public.large"))
             while not await (await connection.execute(VACUUMING)).fetchone():
                 await asyncio.sleep(0.02)
-            gauges = await taken(connections[0])
+            await until_nothing_holds_back_vacuum(connections[0])
             assert await (await connection.execute(VACUUMING)).fetchone(), "it ended too soon"
             other.cancel()
             await asyncio.wait([vacuum])
     finally:
         await connection.execute("DROP TABLE public.large")
-    assert (gauges["relay.vacuum.held", "", ""], gauges["relay.vacuum.horizon", "", ""]) == (0, 0)
 
 
 async def test_concurrent_replicas_share_one_sample(connection: Connection, connections: list[Database]) -> None:
