@@ -41,6 +41,8 @@ class Site:
     """The origin of the dashboard, and the destinations that its replica has configured."""
 
     origin: str = ""
+    #: The pool of a site with one database.
+    connections: Database | None = None
     tally: Tally = field(default_factory=lambda: Tally(["billing", "search"]))
     destinations: dict[str, Destination] = field(
         default_factory=lambda: {
@@ -82,6 +84,7 @@ async def site(
     """Serves the dashboard of one database while the context is open."""
     found = Site()
     async with Database(dsn, name="relay web", pool_size=2) as connections:
+        found.connections = connections
         service = found.service(portal_url, viewer_payloads=viewer_payloads, endpoints=endpoints)(connections)
         async with served(serve, routes(service, ALL_TOKENS, sign_on or SignOn(), base)) as found.origin:
             yield found

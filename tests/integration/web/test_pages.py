@@ -7,7 +7,6 @@ import signal
 import httpx
 import pytest
 
-from relay.database.connection import pool as our_database
 from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
 from tests.conftest import Connection
@@ -219,9 +218,9 @@ async def test_an_unreachable_database_is_a_503_and_not_a_crash(
     monkeypatch: pytest.MonkeyPatch,
     failure: str,
 ) -> None:
-    monkeypatch.setattr(our_database, "_REPLY_MARGIN_S", -29.0)  # added to the statement timeout of 30 s
     async with site(database) as found, found.program(TOKENS["viewer"]) as program:
         assert (await program.get("/admin/api/v1/operations")).status_code == 200
+        monkeypatch.setattr(found.connections, "_transaction_timeout_s", 1.0)
         cursor = await connection.execute(
             "SELECT pid FROM pg_stat_activity WHERE application_name = 'relay web' AND datname = current_database()"
         )

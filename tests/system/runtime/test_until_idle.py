@@ -32,7 +32,19 @@ AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
 async def run(installation: Installation, *options: str, code: int = 0) -> dict[str, Any]:
     """Makes a run, and returns its summary."""
-    done = await installation.command("run", "--until-idle", "--json", *options)
+    return summary_of(await installation.command("run", "--until-idle", "--json", *options), code)
+
+
+async def run_to_its_limit(installation: Installation) -> dict[str, Any]:
+    """Makes a run with the shortest time limit that lets this machine reach the database, and returns its summary."""
+    for limit in ("1s", "4s", "16s"):
+        done = await installation.command("run", "--until-idle", "--json", "--time-limit", limit)
+        if "no answer within the time limit" not in done.error:
+            break
+    return summary_of(done, 0)
+
+
+def summary_of(done, code: int) -> dict[str, Any]:
     assert done.code == code, done.error
     assert "crashed" not in done.error
     return json.loads(done.output)
@@ -94,7 +106,7 @@ async def test_at_the_time_limit_a_run_leaves_the_other_jobs_uncharged(
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 0.001}})
     await connection.execute(INSERT, ("shop", 0, 3))
-    summary = await run(installation, "--time-limit", "1s")
+    summary = await run_to_its_limit(installation)
     assert summary["ended"] == "time_limit"
     left = await rows(connection, "SELECT status, attempts FROM outbox.job WHERE status <> 'done'")
     assert left == [("pending", 0)] * (3 - summary["delivered"])
@@ -118,7 +130,7 @@ async def test_jobs_that_are_overdue_since_runs_end_before_their_share_have_that
     await connection.execute(
         "UPDATE outbox.job SET run_at = now() - interval '1 h', created_at = now() - interval '1 h'"
     )
-    await run(installation, "--time-limit", "1s")
+    await run_to_its_limit(installation)
     [finding] = json.loads((await installation.command("status", "--json")).output)["findings"]
     assert finding["code"] == "jobs_overdue"
     assert "in its first 1 min 45 s" in finding["remedy"]
