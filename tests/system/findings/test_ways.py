@@ -25,7 +25,7 @@ async def test_a_finding_lasts_until_its_remedy(it, name):
     steps = way.steps(it)
     await anext(steps)
 
-    finding = await it.shows(*way.codes, of_one=way.of_one)
+    finding = await it.shows(*way.codes, of_one=it.mode in way.of_one)
     assert it.checked == way.checked
 
     with pytest.raises(StopAsyncIteration):

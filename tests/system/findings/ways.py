@@ -33,8 +33,8 @@ class Way(NamedTuple):
     state: str | None
     codes: tuple[str, ...]
     modes: tuple[str, ...]
-    #: Whether the overview of a single one of several databases can know it.
-    of_one: bool
+    #: The modes in which the overview of a single one of several databases has it.
+    of_one: tuple[str, ...]
     #: The exit code of `relay check`, which these faults have always had.
     checked: int
 
@@ -42,7 +42,7 @@ class Way(NamedTuple):
 WAYS: dict[str, Way] = {}
 
 
-def way(state, *codes, modes=MODES, of_one=True, checked=0):
+def way(state, *codes, modes=MODES, of_one=MODES, checked=0):
     def add(steps):
         WAYS[steps.__name__] = Way(steps, state, codes, modes, of_one, checked)
 
@@ -395,7 +395,8 @@ async def with_list(it):
     return control
 
 
-@way(None, "database_list_faulty", modes=SEVERAL, checked=7)
+# A database that sleeps records a fault of the list only after five minutes.
+@way(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE, checked=7)
 async def list_cannot_be_read(it):
     control = await with_list(it)
     await it.shows()
@@ -404,7 +405,7 @@ async def list_cannot_be_read(it):
     await run(control.dsn, "ALTER TABLE customers RENAME TO tenants")
 
 
-@way(None, "database_list_faulty", modes=SEVERAL)
+@way(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE)
 async def list_is_empty(it):
     control = await with_list(it)
     await it.shows()
@@ -413,7 +414,7 @@ async def list_is_empty(it):
     await run(control.dsn, "INSERT INTO tenants (name, dbname) VALUES (%s, %s)", *row)
 
 
-@way("pending", "database_unavailable", modes=SEVERAL, of_one=False, checked=7)
+@way("pending", "database_unavailable", modes=SEVERAL, of_one=(), checked=7)
 async def listed_database_does_not_exist(it):
     control = await with_list(it)
     await control.add("east", "dbname=gone")
@@ -421,7 +422,7 @@ async def listed_database_does_not_exist(it):
     await control.remove("east")
 
 
-@way("pending", "database_duplicate", modes=SEVERAL, of_one=False)
+@way("pending", "database_duplicate", modes=SEVERAL, of_one=())
 async def database_is_listed_twice(it):
     control = await with_list(it)
     await it.insert()
@@ -431,7 +432,7 @@ async def database_is_listed_twice(it):
     await control.remove("again")
 
 
-@way("pending", "database_copy", modes=SEVERAL, of_one=False)
+@way("pending", "database_copy", modes=SEVERAL, of_one=())
 async def copy_is_listed_whose_jobs_have_random_keys(it):
     await it.prepare({"retry": HOURS})
     await it.insert(100)
