@@ -37,8 +37,10 @@ LINES = (
 )
 # Starts each command without the imports, and prints those that the database has refused a privilege, and the others.
 DRIVER = """
-import json, os, sys, tempfile
-import relay.__main__, relay.cli.main
+import importlib, json, os, pkgutil, sys, tempfile
+import relay.__main__, relay.cli
+for module in pkgutil.iter_modules(relay.cli.__path__, "relay.cli."):
+    importlib.import_module(module.name)
 refused = {}
 for line in json.load(sys.stdin):
     with tempfile.TemporaryFile() as said:
