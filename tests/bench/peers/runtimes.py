@@ -17,8 +17,8 @@ PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "und
 
 @functools.cache
 def python() -> str:
-    """The interpreter of the Python peers' environment."""
-    home = _installed("peers", REQUIREMENTS.read_text(), _install_python)
+    """The interpreter of the Python peers' environment. It is the relay's, or the two would differ in their OpenSSL."""
+    home = _installed("peers", f"{sys.version}\n{REQUIREMENTS.read_text()}", _install_python)
     return str(home / "bin/python")
 
 
