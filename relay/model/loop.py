@@ -10,6 +10,7 @@ class LoopName(enum.StrEnum):
     CLAIM = enum.auto()
     SCOUT = enum.auto()
     GLANCE = enum.auto()
+    FLAG = enum.auto()
     BEAT = enum.auto()
     SETTLE = enum.auto()
     RENEW = enum.auto()

@@ -1,6 +1,7 @@
-"""The payload of a NOTIFY on the channel `outbox`: the name of a destination that has due jobs, or a command."""
+"""What a NOTIFY on the channel `outbox` says, and the values by which a replica judges what NOTIFYs cost."""
 
 import enum
+from typing import NamedTuple
 
 
 class Command(enum.StrEnum):
@@ -16,3 +17,21 @@ class Command(enum.StrEnum):
     RESUME = "resume now"
     #: A replay was started or stopped.
     REPLAY = "replay now"
+    #: A replica has lowered the idle flag. idle.sql sends it.
+    LOWERED = "flag lowered"
+
+
+class CommitTime(NamedTuple):
+    """How many `seconds` a commit took that waited for the disk. All databases of a server have the same `server`."""
+
+    server: float
+    seconds: float
+
+
+class Producers(NamedTuple):
+    """What the producers of a database have done lately; producers.sql explains the fields."""
+
+    commits: float
+    last_id: int
+    oldest_transaction: int
+    next_transaction: int

@@ -10,6 +10,7 @@ from relay.database.store.fleet import Fleet
 from relay.model.endpoint import ALL_ENDPOINTS, ProxyFault
 from relay.model.fleet import Peer
 from relay.model.loop import LoopName
+from relay.model.notification import CommitTime
 from relay.pipeline.queue import DestinationQueue, apply_resumes
 from relay.rules.diagnosis.replica_findings import OWN_KEY
 from relay.rules.flow.fleet_rate_limit import BEAT_S, Share, Shares
@@ -31,7 +32,8 @@ class Beat:
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `database` is its
     name, if there are several. `proxy_fault` returns why the proxy of the endpoints does not work, and `own_findings`
-    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`.
+    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`. `on_measured` gets
+    the time of each beat's commit.
     """
 
     def __init__(
@@ -47,6 +49,7 @@ class Beat:
         proxy_fault: Callable[[], ProxyFault | None] = lambda: None,
         own_findings: Callable[[], Sequence[object]] = tuple,
         fingerprint_after_s: float = 0.0,
+        on_measured: Callable[[CommitTime], None] = lambda _commit: None,
     ) -> None:
         self._fleet = fleet
         self._shares = Shares(fleet.name)
@@ -58,6 +61,7 @@ class Beat:
         self._database = database
         self._proxy_fault = proxy_fault
         self._own_findings = own_findings
+        self._on_measured = on_measured
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
@@ -71,6 +75,8 @@ class Beat:
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
         peers = await self._fleet.beat(state, idle=self._idle())
+        if self._fleet.commit is not None:
+            self._on_measured(self._fleet.commit)
         changed = self._share(self._shares.after_beat(sent_s, peers))
         changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
         for name in changed:

@@ -12,7 +12,10 @@ from relay.telemetry import event
 
 
 class Listener:
-    """Calls `on_notify` with the payload of each NOTIFY, and `on_gap` whenever one may have been missed."""
+    """Calls `on_notify` with the payload of each NOTIFY, and `on_commit` once for each transaction that sent some.
+
+    It calls `on_lost` when the connection is lost, and `on_gap` after each new one, since it may have missed a NOTIFY.
+    """
 
     def __init__(
         self,
@@ -20,7 +23,9 @@ class Listener:
         send_probe: SendProbe,
         *,
         on_notify: Callable[[str], None],
+        on_commit: Callable[[], None],
         on_gap: Callable[[], None],
+        on_lost: Callable[[], None],
         connect_timeout_s: float,
         connection_max_age_s: float,
         name: str,
@@ -29,7 +34,9 @@ class Listener:
         self._dsn = dsn
         self._send_probe = send_probe
         self._on_notify = on_notify
+        self._on_commit = on_commit
         self._on_gap = on_gap
+        self._report_loss = on_lost
         self._connect_timeout_s = connect_timeout_s
         self._connection_max_age_s = connection_max_age_s
         self._name = name
@@ -53,6 +60,7 @@ class Listener:
                     max_age_s=self._connection_max_age_s * self._rng.uniform(0.9, 1.0),
                     on_ready=self._on_connected,
                     on_notify=self._on_notify,
+                    on_commit=self._on_commit,
                 )
             except LOST as error:
                 raise_if_cancelled()
@@ -72,6 +80,7 @@ class Listener:
     def _on_lost(self, error: Exception) -> None:
         self.hears = False
         self.failures += 1
+        self._report_loss()
         if not self._loss_reported:
             self._loss_reported = True
             why = " ".join(str(error).split()) or type(error).__name__

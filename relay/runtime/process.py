@@ -12,6 +12,7 @@ from relay.config.sections import RetentionSection
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.operator.databases import Directory
+from relay.pipeline.claim.notify_lock import NotifyLocks
 from relay.pipeline.junction import Junction
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.slots import SharedSlots
@@ -58,6 +59,8 @@ class Process:
         #: What is wrong with this replica itself. The replica writes these findings to each database.
         self.findings = OwnFindings()
         self.failure_log = FailureLog()
+        #: The databases of one server share a lock, so their idle flags fall together.
+        self.notify_locks = NotifyLocks()
         self.senders = senders
         #: How many events about the relay could not be written, in all databases together.
         self.events_lost = 0

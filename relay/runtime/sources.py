@@ -76,6 +76,7 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
         sample_age_s=sample_age_s,
         listening=awake(lambda each: each.listener.hears if process.settings.replica.notify else None, None),
         listen_failures=count("listen_failures"),
+        flag_raised=awake(lambda each: each.pipeline.flag.raised if process.settings.replica.notify else None, None),
         clock_offset_s=awake(lambda each: each.clock.offset_s, None),
         endpoints_cached=awake(lambda each: len(its.cache) if (its := each.pipeline.endpoints) else 0, 0),
         endpoints_unusable=awake(lambda each: its.cache.unusable if (its := each.pipeline.endpoints) else 0, 0),

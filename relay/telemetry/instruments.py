@@ -174,9 +174,8 @@ def _loops(sources: Sources | OutboxSources) -> Values:
     return [((name,), behind_s) for name, behind_s in sources.behind_s()]
 
 
-def _listening(outbox: OutboxSources) -> Values:
-    listening = outbox.listening()
-    return [] if listening is None else [((), float(listening))]
+def _one_or_zero(value: bool | None) -> Values:  # noqa: FBT001 - the only argument
+    return [] if value is None else [((), float(value))]
 
 
 def _clock_offset(outbox: OutboxSources) -> Values:
@@ -356,7 +355,17 @@ INSTRUMENTS = (
         unit="",
         labels=_DATABASE,
         meaning="1 while LISTEN works, 0 while jobs are found only by polling. Absent if replica.notify is off.",
-        of_outbox=_listening,
+        of_outbox=lambda outbox: _one_or_zero(outbox.listening()),
+        combine=min,
+    ),
+    Instrument(
+        kind="gauge",
+        name="relay.notify.wanted",
+        unit="",
+        labels=_DATABASE,
+        meaning="1 while inserts announce their jobs by NOTIFY. 0 while the replica polls instead, because NOTIFY "
+        "would slow the producers' commits, or LISTEN does not work. Absent if replica.notify is off.",
+        of_outbox=lambda outbox: _one_or_zero(outbox.flag_raised()),
         combine=min,
     ),
     Instrument(

@@ -47,6 +47,7 @@ class OutboxSources:
     listening: Callable[[], bool | None]
     listen_failures: Callable[[], int]
     clock_offset_s: Callable[[], float | None]
+    flag_raised: Callable[[], bool | None] = lambda: None
     endpoints_cached: Callable[[], int] = int
     endpoints_unusable: Callable[[], int] = int
 

@@ -21,6 +21,7 @@ _WITHOUT_DATABASE = {
     LoopName.DATABASES,
     LoopName.REGISTRY,
     LoopName.GLANCE,
+    LoopName.FLAG,
     LoopName.SUPERSEDE,
     LoopName.SCAN,
 }

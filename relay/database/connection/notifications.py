@@ -37,12 +37,14 @@ async def listen(
     max_age_s: float,
     on_ready: Callable[[bool], None],
     on_notify: Callable[[str], None],
+    on_commit: Callable[[], None],
 ) -> None:
     """Calls `on_notify` with the payload of each NOTIFY until the connection is `max_age_s` old.
 
     Raises one of LOST if the connection is lost before that.
 
-    `on_ready` is called after LISTEN, with whether a producer's NOTIFY arrives.
+    `on_ready` is called after LISTEN, with whether a producer's NOTIFY arrives. `on_commit` is called once for the
+    NOTIFYs of one transaction.
     """
     async with await _connect(dsn, connect_timeout_s, name) as connection:
         arrives = await _probe(connection, send)
@@ -52,13 +54,15 @@ async def listen(
         on_ready(arrives)
         ends_s = time.monotonic() + max_age_s
         while (left_s := ends_s - time.monotonic()) > 0:
-            await _receive(connection, on_notify, min(_KEEPALIVE_S, left_s))
+            await _receive(connection, on_notify, on_commit, min(_KEEPALIVE_S, left_s))
             # A query tells whether the connection is still alive.
             async with asyncio.timeout(connect_timeout_s):
                 await connection.execute(b"SELECT 1")
 
 
-async def _receive(connection: Connection, on_notify: Callable[[str], None], for_s: float) -> None:
+async def _receive(
+    connection: Connection, on_notify: Callable[[str], None], on_commit: Callable[[], None], for_s: float
+) -> None:
     """Calls `on_notify` with the payload of each NOTIFY as soon as it arrives. Raises one of LOST.
 
     psycopg's `notifies` would wake up ten times a second, and then once more for each NOTIFY.
@@ -69,7 +73,12 @@ async def _receive(connection: Connection, on_notify: Callable[[str], None], for
     def read() -> None:
         try:
             pgconn.consume_input()
+            sender = None
             while notify := pgconn.notifies():
+                # The NOTIFYs of one transaction arrive together.
+                if notify.be_pid != sender:
+                    sender = notify.be_pid
+                    on_commit()
                 # Anybody may send a NOTIFY, in the encoding of the database. The relay's own payloads are ASCII.
                 on_notify(notify.extra.decode("ascii", "replace"))
         except psycopg.Error as error:

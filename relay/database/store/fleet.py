@@ -6,12 +6,16 @@ from typing import NamedTuple
 
 from relay import __version__
 from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
 from relay.database.store.fingerprints import Fingerprints
 from relay.database.store.rows import as_jsonb
 from relay.model.destination import Destination
 from relay.model.fleet import Peer, Reported
 from relay.model.loop import LoopName
+from relay.model.notification import CommitTime
 from relay.model.served import ServedDestinations
+
+_TIMED_COMMIT: Sequence[tuple[str, Parameters]] = (("commit_clock", {}), ("commit_and_chain", {}), ("commit_clock", {}))
 
 
 class _BeatRow(NamedTuple):
@@ -52,6 +56,8 @@ class Fleet:
         self.resumed: Mapping[str, float] = {}
         #: The maintenance loops for which the last beat has found work.
         self.due: list[LoopName] = []
+        #: How long the commit of the last beat took; None if it wrote nothing.
+        self.commit: CommitTime | None = None
         self._fingerprints = Fingerprints()
         # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
         self._stored: object = None
@@ -137,7 +143,8 @@ class Fleet:
             # The fingerprints of thousands of destinations are too large to be written with every beat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
-        [found] = await self._database.transact(("beat", parameters))
+        found, [before], _, [after] = await self._database.transact(("beat", parameters), *_TIMED_COMMIT)
+        self.commit = CommitTime(after.server, after.clock_s - before.clock_s) if found else None
         self._stored = of_each
         return [row.into(_BeatRow) for row in found]
 

@@ -17,6 +17,7 @@ from relay.model.claim import Claimed, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy
+from relay.model.notification import Producers
 from relay.rules.outcomes import endpoint_attempt
 
 _CLAIM_TRIES = 4
@@ -130,6 +131,11 @@ class Store:
     async def set_idle(self, *, idle: bool) -> None:
         """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""
         await self.database.transact(("idle", {"idle": idle}))
+
+    async def producers(self, *, after_id: int | None) -> Producers:
+        """Returns what producers have done since the highest job id was `after_id`."""
+        [row] = await self.database.fetch("producers", {"after_id": after_id})
+        return row.into(Producers)
 
     async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
         """Writes outcomes and advances their lanes, in one transaction and one round trip.

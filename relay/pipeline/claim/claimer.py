@@ -1,4 +1,4 @@
-"""Sends the claims that the policy asks for, and writes the idle flag."""
+"""Sends the claims that the policy asks for."""
 
 from collections.abc import Callable, Sequence
 
@@ -21,18 +21,11 @@ class Claimer:
     async def step(self) -> float:
         """Sends the claims that are due; returns the seconds until the next one."""
         for claim in self._policy.due_claims():
-            await self.write_flag(found=bool(await self._send(claim)))
+            await self._send(claim)
         return self._policy.next_claim_in_s()
 
-    async def write_flag(self, *, found: bool) -> None:
-        """Raises or lowers the idle flag if the policy wants that, after a look that has or has not `found` jobs."""
-        idle = self._policy.flag_to_write(found=found)
-        if idle is not None:
-            await self._store.set_idle(idle=idle)
-            self._policy.on_flag_written(idle=idle)
-
-    async def _send(self, claim: ShortClaim | LongClaim) -> Sequence[Job]:
-        """Runs one claim, and returns its jobs.
+    async def _send(self, claim: ShortClaim | LongClaim) -> None:
+        """Runs one claim.
 
         The dispatcher gets the jobs before the policy ends their turn, since that gives back the slots kept for them.
         """
@@ -40,11 +33,10 @@ class Claimer:
             jobs, more = await self._store.claim_few(claim.turn.name, width=claim.width)
             self._on_claimed(jobs, claim.began_s)
             self._policy.on_short_claim(claim, jobs, more=more)
-            return jobs
+            return
         if claim.totals:
             claimed = await self._store.claim_within(claim.totals, claim.ranges, payload_bytes=claim.payload_bytes)
         else:
             claimed = await self._store.claim(claim.ranges, payload_bytes=claim.payload_bytes)
         self._on_claimed(claimed.jobs, claim.began_s)
         self._policy.on_long_claim(claim, claimed)
-        return claimed.jobs

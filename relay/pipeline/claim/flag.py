@@ -1,64 +1,108 @@
 """When to raise and lower the idle flag. While it is raised, producers send a NOTIFY with each insert."""
 
-import math
 from collections.abc import Callable
 
-from relay.rules.flow.fleet_rate_limit import BEAT_S
-
-# A NOTIFY takes a lock that serialises commits. At a higher rate the flag is lowered until a claim finds nothing.
-_MOST_NOTIFIES_PER_S = 200
-# Most transactions that read the flag before it was raised are committed within this time.
-_SETTLING_S = 1.0
+from relay.model.notification import CommitTime, Producers
+from relay.pipeline.claim.notify_lock import NotifyLock, NotifyLocks
 
 
 class IdleFlag:
-    """Wants the flag raised when a claim finds nothing, and lowered when too many NOTIFYs arrive.
+    """Wants the flag of one database raised, unless its server's lock for NOTIFY is crowded.
 
-    Without `notify` the flag is never raised. While it is raised, every beat refreshes it (`relay.pipeline.beat`).
-    `hears` returns whether NOTIFYs reach this replica now.
+    A replica that does not hear the NOTIFYs could not count them, so it never raises the flag. Neither does one without
+    `notify`. While the flag is raised, every beat refreshes it (`relay.pipeline.beat`).
+
+    `hears` returns whether NOTIFYs reach this replica now. `wake` is called when `to_write` may have changed.
     """
 
-    def __init__(self, *, notify: bool, hears: Callable[[], bool]) -> None:
+    def __init__(
+        self, *, notify: bool, hears: Callable[[], bool], locks: NotifyLocks, wake: Callable[[], None]
+    ) -> None:
         self._notify = notify
         self._hears = hears
-        # What this replica last wrote, and when; None before the first write.
-        self._raised: bool | None = None
-        self._written_s = 0.0
-        self._notifies = 0
-        self._counted_since_s = 0.0
-        # When too many NOTIFYs last arrived. Every replica hears the same ones, so another replica may have lowered
-        # the flag at that time.
-        self._crowded_s = -math.inf
-
-    @property
-    def raised(self) -> bool:
-        """Whether this replica has raised the flag."""
-        return bool(self._raised)
+        self._locks = locks
+        self._wake = wake
+        # None until a commit has been measured.
+        self._lock: NotifyLock | None = None
+        #: Whether this replica has raised the flag.
+        self.raised = False
+        # Whether the flag has to be lowered although this replica has not raised it.
+        self._must_lower = not notify
+        #: The highest job id at the last look since the flag was written; None before the first.
+        self.last_id: int | None = None
+        # The transactions below this id may have inserted a job before the flag was raised; None if that is not known.
+        self._silent_below: int | None = None
+        self._silent_have_ended = False
 
     @property
     def lowered(self) -> bool:
         """Whether this replica wants no NOTIFY for now, so that jobs arrive unannounced."""
-        return self._notify and not self._raised
+        return self._notify and not self.raised
 
-    def announces(self, now_s: float) -> bool:
+    @property
+    def announces(self) -> bool:
         """Whether a NOTIFY tells this replica of every job that an INSERT makes due, so that it need not poll."""
-        since_s = max(self._written_s, self._crowded_s + BEAT_S) + _SETTLING_S
-        return self.raised and self._hears() and now_s > since_s
+        return self.raised and self._silent_have_ended and self._hears()
 
-    def count_notify(self, now_s: float) -> None:
-        """Counts a NOTIFY that arrived."""
-        if now_s - self._counted_since_s > 1.0:
-            self._notifies, self._counted_since_s = 0, now_s
-        self._notifies += 1
-        if self._notifies > _MOST_NOTIFIES_PER_S:
-            self._crowded_s = now_s
+    @property
+    def needs_look(self) -> bool:
+        """Whether `on_looked` should be called once a second: from the lowering until every job is announced again."""
+        return self._can_raise and not self.announces
 
-    def to_write(self, now_s: float, *, found: bool) -> bool | None:
-        """Returns True to raise the flag after a claim, False to lower it, and None to leave it as it is."""
-        crowded = now_s - self._crowded_s < 1.0
-        idle = self._notify and (not found or (self.raised and not crowded))
-        return None if idle == self._raised else idle
+    @property
+    def _can_raise(self) -> bool:
+        return self._notify and self._lock is not None and self._hears()
 
-    def written(self, now_s: float, *, idle: bool) -> None:
+    # What the replica learns
+
+    def on_measured(self, commit: CommitTime) -> None:
+        """Records how long a commit takes, and on which server."""
+        lock = self._locks.setdefault(commit.server, NotifyLock())
+        lock.record(commit.seconds)
+        if lock is not self._lock:
+            self._lock = lock
+            lock.watchers.add(self._wake)
+            self._wake()
+
+    def on_commit(self, now_s: float) -> None:
+        """Counts a transaction whose NOTIFY has arrived."""
+        if self._lock is not None and self._lock.count(now_s):
+            # The NOTIFY shows that the flag is raised, perhaps by another replica.
+            self._must_lower = True
+            self._wake()
+
+    def on_lowered_elsewhere(self, now_s: float) -> None:
+        """Follows a replica that has lowered the flag, so that no beat of this one raises it again."""
+        if self._lock is not None:
+            self._lock.crowd(now_s)
+
+    def on_looked(self, now_s: float, producers: Producers) -> None:
+        """Records what producers have done since the last look.
+
+        The commits of a whole second count as one burst. So a lowered flag stays down until the lock would be busy for
+        a tenth of the time only, and busy producers are not slowed again and again to find that out.
+        """
+        self.last_id = producers.last_id
+        if self.raised:
+            self._silent_below = self._silent_below or producers.next_transaction
+            self._silent_have_ended = producers.oldest_transaction >= self._silent_below
+        elif self._lock is not None:
+            self._lock.count(now_s, producers.commits)
+
+    # What it writes
+
+    def to_write(self, now_s: float) -> bool | None:
+        """Returns True to raise the flag, False to lower it, and None to leave it as it is."""
+        if self._can_raise and self._lock is not None and not self._lock.is_crowded(now_s):
+            return None if self.raised else True
+        return False if self.raised or self._must_lower else None
+
+    def begin_lowering(self) -> None:
+        """Stops relying on NOTIFYs. Producers see the new value at once, although its commit may wait for the lock."""
+        self.raised, self._must_lower = False, True
+
+    def on_written(self, *, idle: bool) -> None:
         """Records that the database has the new value."""
-        self._raised, self._written_s = idle, now_s
+        self.raised, self._must_lower = idle, False
+        self.last_id = self._silent_below = None
+        self._silent_have_ended = False

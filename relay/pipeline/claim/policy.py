@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Sequence
 from relay.config.sections import ReplicaSection
 from relay.model.claim import Claimed, FirstDue, Limit, Range, Scanned
 from relay.model.delivery import Job
-from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.budget import LARGEST_PAYLOAD, Capacities, share
 from relay.pipeline.claim.flag import IdleFlag
@@ -40,7 +39,7 @@ class ClaimPolicy:
 
     Without `polls`, claims never repeat for jobs that may have arrived. That is for endpoints, which are too many.
 
-    `wake_claim` and `wake_scout` wake those two loops, and `clock` returns monotonic seconds.
+    `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
     """
 
     def __init__(
@@ -51,7 +50,6 @@ class ClaimPolicy:
         dispatcher: Capacities,
         flag: IdleFlag,
         wake_claim: Callable[[], None],
-        wake_scout: Callable[[], None],
         clock: Callable[[], float],
         rng: random.Random,
         polls: bool = True,
@@ -61,7 +59,6 @@ class ClaimPolicy:
         self._poll_s = replica.poll_s
         self._dispatcher = dispatcher
         self._wake_claim = wake_claim
-        self._wake_scout = wake_scout
         self._clock = clock
         self._rng = rng
         self._flag = flag
@@ -80,23 +77,10 @@ class ClaimPolicy:
             schedule.wake(self._clock())
             self._activate(name, schedule)
 
-    def on_notify(self, payload: str) -> None:
-        """Handles a NOTIFY that announces a job. Its payload is the job's destination, or `Command.SCOUT`."""
-        self._flag.count_notify(self._clock())
-        if payload == Command.SCOUT:
-            self._wake_scout()
-        else:
-            self.wake(payload)
-
     @property
     def announced(self) -> bool:
         """Whether a NOTIFY tells this replica of every job that an INSERT makes due."""
-        return self._flag.announces(self._clock())
-
-    @property
-    def unannounced(self) -> bool:
-        """Whether producers send no NOTIFY for now, because this replica is busy."""
-        return self._flag.lowered
+        return self._flag.announces
 
     @property
     def due(self) -> int:
@@ -330,7 +314,9 @@ class ClaimPolicy:
 
     def _pause(self, schedule: Schedule, now_s: float, *, found: bool, skipped: bool) -> None:
         """Ends a turn that left capacity free. No NOTIFY will announce a due row that the claim has `skipped`."""
-        if not skipped and (not self._repeats or self._flag.announces(now_s)):
+        if found and self._flag.lowered:
+            self._polls.stay_quick()
+        if not skipped and (not self._repeats or self._flag.announces):
             schedule.rest()
         else:
             longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s
@@ -339,20 +325,3 @@ class ClaimPolicy:
     def _deactivate_if_resting(self, turn: Turn) -> None:
         if turn.schedule.next_claim_s == math.inf:
             del self._active[turn.name]
-
-    # The idle flag
-
-    @property
-    def idle(self) -> bool:
-        """Whether this replica has raised the idle flag."""
-        return self._flag.raised
-
-    def flag_to_write(self, *, found: bool) -> bool | None:
-        """Returns True to raise the idle flag after a claim, False to lower it, and None to leave it as it is."""
-        return self._flag.to_write(self._clock(), found=found)
-
-    def on_flag_written(self, *, idle: bool) -> None:
-        """Records the new value of the idle flag. Once it is lowered, only the scout finds new jobs."""
-        self._flag.written(self._clock(), idle=idle)
-        if not idle:
-            self._wake_scout()

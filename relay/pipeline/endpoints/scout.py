@@ -2,8 +2,8 @@
 
 | source   | finds                                                              | when                                |
 |----------|--------------------------------------------------------------------|-------------------------------------|
-| a NOTIFY | an endpoint with a new job                                         | at once, while replicas are idle    |
-| the poll | jobs that have just become due, changed endpoints, and due probes  | every 25 ms without NOTIFY          |
+| a NOTIFY | an endpoint with a new job                                         | at once, while the idle flag is up  |
+| the poll | jobs that have just become due, changed endpoints, and due probes  | every 25 ms to poll_s without NOTIFY|
 | the walk | all other due jobs: late commits, and backlogs that nobody has     | a step a second, faster if needed   |
 """
 
@@ -44,9 +44,6 @@ class Claims(Protocol):
     def announced(self) -> bool: ...
 
     @property
-    def unannounced(self) -> bool: ...
-
-    @property
     def due(self) -> int: ...
 
     def wake(self, name: str) -> None: ...
@@ -57,9 +54,8 @@ class Claims(Protocol):
 class EndpointScout:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
 
-    `seal` encrypts endpoints that were written in SQL, `write_flag` gets whether a poll has found jobs, and `on_chores`
-    is called when a replica has to look after the jobs of an endpoint. `congested` returns whether requests wait for
-    their turn to open a connection.
+    `seal` encrypts endpoints that were written in SQL, and `on_chores` is called when a replica has to look after the
+    jobs of an endpoint. `congested` returns whether requests wait for their turn to open a connection.
     """
 
     def __init__(
@@ -70,7 +66,6 @@ class EndpointScout:
         replica: ReplicaSection,
         *,
         seal: Callable[[Sequence[str]], Awaitable[int]],
-        write_flag: Callable[[bool], Awaitable[None]],
         on_chores: Callable[[], None],
         congested: Callable[[], bool],
     ) -> None:
@@ -80,7 +75,6 @@ class EndpointScout:
         self._poll_s = replica.poll_s
         self._idle_poll_s = max(replica.poll_s, replica.idle_poll_s)
         self._seal = seal
-        self._write_flag = write_flag
         self._on_chores = on_chores
         self._congested = congested
         # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
@@ -157,15 +151,13 @@ class EndpointScout:
             self._on_chores()
         more = polled.changed and await self._take_changed()
         probe_in_s = polled.probe_in_s if polled.probe_in_s > 0 else await self._take_probes()
-        await self._write_flag(bool(polled.names))
         return 0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s)
 
     def _next_pause_s(self, *, found: bool) -> float:
-        """The pause doubles while polls find nothing, unless producers send no NOTIFY."""
+        """The pause doubles up to `poll_s` while polls find nothing, unless a NOTIFY announces every job."""
         if self._claims.announced:
             return self._idle_poll_s
-        last_s = 0.0 if found or self._claims.unannounced else self._pause_s
-        self._pause_s = doubled_s(last_s, _SHORTEST_PAUSE_S, self._poll_s)
+        self._pause_s = doubled_s(0.0 if found else self._pause_s, _SHORTEST_PAUSE_S, self._poll_s)
         return self._pause_s
 
     async def _take_changed(self) -> bool:

@@ -38,6 +38,7 @@ class Configured:
         process, loops, store = trunk.process, trunk.loops, trunk.store
         destinations, payloads = trunk.destinations, process.configured_budgets.payloads
         self._loops = loops
+        self._flag = trunk.flag
         stages = Stages(
             deliver=trunk.deliver_with(process.senders.configured),
             settle=trunk.settle,
@@ -52,7 +53,6 @@ class Configured:
             dispatcher=self.inlet,
             flag=trunk.flag,
             wake_claim=lambda: loops.wake(LoopName.CLAIM),
-            wake_scout=trunk.wake_scouts,
             clock=time.monotonic,
             rng=process.rng,
         )
@@ -69,7 +69,7 @@ class Configured:
 
     async def leave_fleet(self) -> None:
         """Tells the other replicas that this one starts no more jobs."""
-        await self._fleet.leave(idle=self.claims.idle)
+        await self._fleet.leave(idle=self._flag.raised)
 
     def _beat(self, trunk: Trunk, own_findings: Callable[[], Sequence[object]]) -> Beat:
         return Beat(
@@ -77,12 +77,13 @@ class Configured:
             queues=lambda: self.dispatcher.queues,
             on_change=self.dispatcher.reconsider,
             wake=self._loops.wake,
-            idle=lambda: self.claims.idle,
+            idle=lambda: self._flag.raised,
             clock=trunk.clock,
             database=trunk.name,
             proxy_fault=trunk.process.senders.proxy_fault,
             own_findings=own_findings,
             fingerprint_after_s=waking.FINGERPRINT_AFTER_S if trunk.process.settings.database.sleeps else 0.0,
+            on_measured=self._flag.on_measured,
         )
 
     def _look_ahead(self, job: Job, destination: Destination) -> None:

@@ -65,7 +65,6 @@ class Endpoints:
             flag=trunk.flag,
             polls=False,
             wake_claim=lambda: loops.wake(LoopName.ENDPOINT_CLAIM),
-            wake_scout=trunk.wake_scouts,
             clock=time.monotonic,
             rng=process.rng,
         )
@@ -79,7 +78,6 @@ class Endpoints:
             self._claims,
             replica,
             seal=self._seal,
-            write_flag=lambda found: claimer.write_flag(found=found),
             on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
         )

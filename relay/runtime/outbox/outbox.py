@@ -30,7 +30,7 @@ from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Tally
 
 # A stopping replica leaves the fleet once these loops have ended.
-_CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.BEAT)
+_CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.BEAT, LoopName.FLAG)
 # These loops write outcomes and renew leases, which the open requests of a stopping replica still need.
 _UNTIL_THE_END = (LoopName.SETTLE, LoopName.RENEW)
 # These loops ask for the configuration in each step, and their pauses may be long.
@@ -114,7 +114,9 @@ class Outbox:
             if section.sleeps
             else partial(send_probe, section.current_dsn, section.connect_timeout_s),
             on_notify=self._on_notify,
+            on_commit=lambda: self.pipeline.flag.on_commit(time.monotonic()),
             on_gap=self._on_gap,
+            on_lost=lambda: self.loops.wake(LoopName.FLAG),
             connect_timeout_s=section.connect_timeout_s,
             connection_max_age_s=section.connection_max_age_s,
             name=f"{name} listen",
@@ -222,9 +224,10 @@ class Outbox:
     def _on_gap(self) -> None:
         self._report_gap()
         self.pipeline.on_gap()
+        self.loops.wake(LoopName.FLAG)
 
     async def _claim(self) -> None:
-        """Runs the claims and the beat; after that, tells the others that this replica starts no more jobs."""
+        """Runs the claims, the beat and the flag; then tells the others that this replica starts no more jobs."""
         await asyncio.gather(*(each.run() for each in self.loops if each.name in _CLAIMING))
         # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):
@@ -237,5 +240,7 @@ class Outbox:
                 self.loops.wake(LoopName.BEAT)
             case Command.REPLAY:
                 self.loops.wake(LoopName.REPLAY)
+            case Command.LOWERED:
+                self.pipeline.flag.on_lowered_elsewhere(time.monotonic())
             case _:
                 self.pipeline.on_notify(payload)

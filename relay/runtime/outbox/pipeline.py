@@ -17,8 +17,10 @@ from relay.model.discard import Discarded
 from relay.model.endpoint import is_endpoint
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
+from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
+from relay.pipeline.claim.flag_keeper import FlagKeeper
 from relay.pipeline.dispatch import Dispatcher
 from relay.pipeline.leases import LeaseKeeper
 from relay.pipeline.settle import Settler
@@ -85,6 +87,10 @@ class Pipeline:
         self.leases = LeaseKeeper(self.store, replica.lease_s, self.settler.being_settled)
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
+        self.flag = IdleFlag(
+            notify=replica.notify, hears=hears, locks=process.notify_locks, wake=lambda: loops.wake(LoopName.FLAG)
+        )
+        loops.add(LoopName.FLAG, FlagKeeper(self.store, self.flag, on_lowered=self.on_gap).step)
         trunk = Trunk(
             process=process,
             name=name,
@@ -94,12 +100,11 @@ class Pipeline:
             reported=reported,
             loops=loops,
             store=self.store,
-            flag=IdleFlag(notify=replica.notify, hears=hears),
+            flag=self.flag,
             hold_back=self.settler.hold_back,
             on_claimed=self._on_claimed,
             remaining_s=self.leases.remaining_s,
             settle=self._on_outcome,
-            wake_scouts=self._wake_scouts,
         )
         self.configured = Configured(trunk, self.discards, held_rows=held_rows, own_findings=self._own_findings)
         budgets = process.endpoint_budgets
@@ -152,9 +157,9 @@ class Pipeline:
 
     def on_notify(self, payload: str) -> None:
         """Handles a NOTIFY that announces a job."""
-        # An endpoint's NOTIFY goes there too, because it counts for the idle flag.
-        self.configured.claims.on_notify(payload)
-        if is_endpoint(payload):
+        if payload == Command.SCOUT:
+            self._wake_scouts()
+        else:
             self.wake(payload)
 
     def on_gap(self) -> None:

@@ -45,8 +45,6 @@ class Trunk:
     remaining_s: Callable[[Job], float]
     #: Queues the outcome of a claimed job, to be written to the database.
     settle: Callable[[Settlement], None]
-    #: Makes the scouts of both branches poll.
-    wake_scouts: Callable[[], None]
 
     def deliver_with(self, sender: Sender) -> Deliver:
         """Returns the function that makes one delivery attempt through `sender`."""

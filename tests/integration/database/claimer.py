@@ -12,6 +12,7 @@ from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.claimer import Claimer
 from relay.pipeline.claim.flag import IdleFlag
+from relay.pipeline.claim.notify_lock import NotifyLocks
 from relay.pipeline.claim.policy import ClaimPolicy
 
 
@@ -26,9 +27,8 @@ class SlotClaimer:
             ServedDestinations([Destination(name, "http://127.0.0.1/")]),
             ReplicaSection(poll_s=600.0, notify=False),
             dispatcher=self,
-            flag=IdleFlag(notify=False, hears=lambda: False),
+            flag=IdleFlag(notify=False, hears=lambda: False, locks=NotifyLocks(), wake=lambda: None),
             wake_claim=lambda: None,
-            wake_scout=lambda: None,
             clock=time.monotonic,
             rng=random.Random(1),
         )

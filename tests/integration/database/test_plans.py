@@ -185,6 +185,7 @@ CASES = {
     "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
     "first_due": given("first_due", {"known": ["dead"]}),
     "newest_due": given("newest_due", {"limit": 64}, extra=WRITES),
+    "producers": given("producers", {"after_id": 0}),
     "settle, no entity": settle("plain", (done, retry)),
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
     "settle_lanes, chained": settle_lanes(chain=True),

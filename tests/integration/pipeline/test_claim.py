@@ -50,13 +50,6 @@ def harness(store: Store) -> Harness:
     return Harness(store)
 
 
-async def flag_raised(connection: Connection) -> bool:
-    """Whether the idle flag, which the producers' trigger reads, is raised."""
-    cursor = await connection.execute("SELECT pg_sequence_last_value('outbox.idle') > 0")
-    [[raised]] = await cursor.fetchall()
-    return bool(raised)
-
-
 async def test_a_claim_fills_the_free_slots_and_reports_a_backlog(harness: Harness, connection: Connection) -> None:
     await insert(connection, 10)
     assert len(await harness.claim()) == 8
@@ -174,28 +167,6 @@ async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(harness: Ha
         await insert(connection, due)
         assert len(await harness.claim()) == found
     assert harness.policy.next_claim_in_s() == math.inf
-
-
-async def test_the_idle_flag_is_raised_once_a_claim_finds_nothing(harness: Harness, connection: Connection) -> None:
-    await insert(connection, 1)
-    assert len(await harness.claim()) == 1
-    assert not await flag_raised(connection)
-    assert await harness.claim() == []
-    assert await flag_raised(connection)
-
-
-async def test_too_many_notifies_lower_the_flag_until_nothing_is_found(
-    harness: Harness, connection: Connection
-) -> None:
-    await harness.claim()
-    assert await flag_raised(connection)
-    await insert(connection, 1)
-    for _ in range(1_000):
-        harness.policy.on_notify("shop")
-    assert len(await harness.claim()) == 1
-    assert not await flag_raised(connection)
-    await harness.claim()
-    assert await flag_raised(connection)
 
 
 async def commit_late(connection: Connection) -> None:

@@ -25,6 +25,7 @@ class Reports:
     """What the listener has reported."""
 
     notifies: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
+    commits: list[None] = field(default_factory=list)
     gaps: asyncio.Queue[None] = field(default_factory=asyncio.Queue)
 
 
@@ -42,7 +43,9 @@ def new_listener(
         dsn,
         partial(notifications.send_probe, producers_dsn or dsn, 5.0),
         on_notify=reports.notifies.put_nowait,
+        on_commit=lambda: reports.commits.append(None),
         on_gap=lambda: reports.gaps.put_nowait(None),
+        on_lost=lambda: None,
         connect_timeout_s=5.0,
         connection_max_age_s=connection_max_age_s,
         name="relay listening",
@@ -76,6 +79,16 @@ async def test_a_notify_is_reported_with_its_destination(
     async with asyncio.timeout(30):
         assert await reports.notifies.get() == "shop"
     assert listener.hears
+
+
+@pytest.mark.usefixtures("listener")
+async def test_the_notifies_of_one_transaction_count_as_one_commit(reports: Reports, connection: Connection) -> None:
+    for commits in (1, 2):
+        await connection.execute("SELECT pg_notify('outbox', 'shop-' || n) FROM generate_series(1, 20) AS n")
+        async with asyncio.timeout(30):
+            for _ in range(20):
+                await reports.notifies.get()
+        assert len(reports.commits) == commits
 
 
 async def test_a_notify_in_another_encoding_delays_no_other(postgres: Postgres, reports: Reports) -> None:
@@ -116,7 +129,7 @@ async def test_a_lost_connection_leaves_the_next_owner_of_its_file_descriptor_al
     async with await psycopg.AsyncConnection.connect(postgres.dsn(), autocommit=True) as connection:
         number = connection.pgconn.socket
         with socket.socket() as spare, psycopg.connect(postgres.dsn(), autocommit=True) as other:
-            receiving = asyncio.create_task(notifications._receive(connection, lambda _: None, 60))
+            receiving = asyncio.create_task(notifications._receive(connection, lambda _: None, lambda: None, 60))
             other.execute("SELECT pg_terminate_backend(%s)", (connection.info.backend_pid,))
             # libpq closes the socket, and the task goes on two turns of the event loop later.
             while not connection.closed and not receiving.done():

@@ -39,6 +39,7 @@ LOOPS = (
     "claim",
     "scout",
     "glance",
+    "flag",
     "beat",
     "settle",
     "renew",

@@ -8,8 +8,10 @@ from dataclasses import dataclass, field
 from relay.config.sections import ReplicaSection
 from relay.model.claim import Capacity, Limit
 from relay.model.destination import Destination
+from relay.model.notification import Producers
 from relay.model.served import ServedDestinations
 from relay.pipeline.claim.flag import IdleFlag
+from relay.pipeline.claim.notify_lock import NotifyLocks
 from relay.pipeline.claim.policy import ClaimPolicy
 
 MIB = 1 << 20
@@ -39,13 +41,13 @@ class Surroundings:
 
     def __post_init__(self) -> None:
         self.served = ServedDestinations(self.destinations)
+        self.flag = IdleFlag(notify=self.notify, hears=lambda: self.hears, locks=NotifyLocks(), wake=lambda: None)
         self.policy = ClaimPolicy(
             self.served,
             ReplicaSection(poll_s=self.poll_s, idle_poll_s=5.0, notify=self.notify),
             dispatcher=self,
-            flag=IdleFlag(notify=self.notify, hears=lambda: self.hears),
+            flag=self.flag,
             wake_claim=lambda: self.woken.update(["claim"]),
-            wake_scout=lambda: self.woken.update(["scout"]),
             clock=lambda: self.now_s,
             rng=random.Random(1),
         )
@@ -68,6 +70,7 @@ class Surroundings:
         self.limits[name] = limit
 
     def announce(self) -> None:
-        """Raises the idle flag, and lets so much time pass that a NOTIFY announces every new job."""
-        self.policy.on_flag_written(idle=True)
+        """Raises the idle flag, and ends the open transactions, so that a NOTIFY announces every new job."""
+        self.flag.on_written(idle=True)
         self.now_s += 1.5
+        self.flag.on_looked(self.now_s, Producers(commits=0, last_id=1, oldest_transaction=9, next_transaction=9))

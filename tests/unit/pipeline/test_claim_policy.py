@@ -10,7 +10,6 @@ import pytest
 from relay.model.claim import START, Claimed, Cursor, FirstDue, Scanned
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.model.notification import Command
 from relay.pipeline.claim.plan import LongClaim, ShortClaim
 from tests.support.calls import calls
 from tests.unit.pipeline.policy import MAIL, MIB, SHOP, Surroundings
@@ -74,18 +73,6 @@ class Replica(Surroundings):
         """Reports a due first attempt of priority 1."""
         self.policy.on_polled([FirstDue(name, 1, retries=False, before=before)], next_due_s=math.inf, took_s=0.0)
 
-    def write_flag(self, *, found: bool) -> bool | None:
-        """Writes the idle flag if the policy asks for it; returns what was written."""
-        idle = self.policy.flag_to_write(found=found)
-        if idle is not None:
-            self.policy.on_flag_written(idle=idle)
-        return idle
-
-    def crowd(self) -> None:
-        """Receives one NOTIFY more than a second may have."""
-        for _ in range(201):
-            self.policy.on_notify("served elsewhere")
-
 
 def resting(*destinations: Destination, free: int = 64) -> Replica:
     """An idle replica that has no claim planned."""
@@ -133,23 +120,25 @@ def test_announced_jobs_need_no_second_claim() -> None:
     assert replica.policy.next_claim_in_s() == math.inf
 
 
-def test_claims_go_on_for_a_second_after_the_flag_was_raised() -> None:
+def test_claims_go_on_just_after_the_flag_was_raised() -> None:
     replica = Replica()
-    replica.write_flag(found=False)
-    replica.now_s += 0.9
+    replica.flag.on_written(idle=True)
     replica.claim(found=1)
     assert [replica.policy.next_claim_in_s()] == about(0.005)
 
 
-def test_claims_go_on_after_so_many_notifies_that_another_replica_may_have_lowered_the_flag() -> None:
+def test_claims_go_on_as_soon_as_the_flag_is_being_lowered() -> None:
     replica = resting()
-    replica.crowd()
-    replica.now_s += 5.9
+    replica.flag.begin_lowering()
     replica.claim(found=1)
     assert replica.policy.next_claim_in_s() < math.inf
-    replica.now_s += 0.2
-    replica.claim(found=1)
-    assert replica.policy.next_claim_in_s() == math.inf
+
+
+def test_the_scout_stays_quick_while_claims_find_unannounced_jobs() -> None:
+    replica = Replica()
+    for _ in range(8):
+        replica.claim(found=1)
+        assert [replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)] == about(0.05)
 
 
 def test_claims_go_on_while_they_leave_a_due_row() -> None:
@@ -166,15 +155,9 @@ def test_a_notify_during_a_claim_causes_another_at_once(free: int, kind: type) -
     replica.policy.wake("shop")
     claim = replica.plan()
     assert isinstance(claim, kind)
-    replica.policy.on_notify("shop")
+    replica.policy.wake("shop")
     replica.answer(claim)
     assert replica.pauses_s() == [0.0]
-
-
-def test_a_notify_without_a_destination_wakes_the_scout() -> None:
-    replica = Replica()
-    replica.policy.on_notify(Command.SCOUT.value)
-    assert replica.woken == {"scout": 1}
 
 
 def test_a_destination_that_is_not_served_wakes_nothing() -> None:
@@ -421,41 +404,7 @@ def test_only_frequent_claims_from_a_backlog_start_at_the_scouts_row(pause_s: fl
     assert start(replica.claim(found=8)) == after
 
 
-# The idle flag
-
-
-def test_the_flag_is_raised_once_a_claim_finds_nothing() -> None:
-    replica = Replica()
-    # The first claim writes the flag in any case.
-    assert [replica.write_flag(found=found) for found in (True, True, False, False)] == [False, None, True, None]
-    assert replica.policy.idle
-
-
-def test_a_few_notifies_leave_the_flag_raised() -> None:
-    replica = resting()
-    for _ in range(3):
-        replica.now_s += 1.1
-        for _ in range(200):
-            replica.policy.on_notify("shop")
-        assert replica.write_flag(found=True) is None
-
-
-def test_too_many_notifies_lower_the_flag_until_nothing_is_found() -> None:
-    replica = resting()
-    replica.crowd()
-    assert [replica.write_flag(found=found) for found in (True, True, False)] == [False, None, True]
-    assert replica.woken == {"scout": 1}
-
-
-def test_a_flag_that_could_not_be_written_is_asked_for_again() -> None:
-    policy = Replica().policy
-    assert [policy.flag_to_write(found=False), policy.flag_to_write(found=False)] == [True, True]
-    assert not policy.idle
-
-
-def test_without_notify_the_flag_is_never_raised() -> None:
-    replica = Replica(notify=False)
-    assert [replica.write_flag(found=False) for _ in range(2)] == [False, None]
+# Destinations in line
 
 
 def test_a_destination_in_line_gets_no_turns_until_it_is_woken() -> None:

@@ -33,9 +33,15 @@ def idle() -> Surroundings:
 @pytest.mark.parametrize(("hears", "longest"), [(True, [1.6, 3.2, 5.0, 5.0]), (False, [1.0, 1.0, 1.0, 1.0])])
 def test_the_polls_of_an_idle_scout_become_rarer(*, hears: bool, longest: list[float]) -> None:
     replica = Surroundings(hears=hears)
-    assert [poll(replica) for _ in range(3)] == pytest.approx([0.05] * 3, rel=0.11)
     replica.announce()
-    assert [poll(replica) for _ in range(8)] == pytest.approx([0.1, 0.2, 0.4, 0.8, *longest], rel=0.11)
+    assert [poll(replica) for _ in range(9)] == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, *longest], rel=0.11)
+
+
+def test_while_the_flag_is_down_polls_slow_to_poll_s_and_no_further() -> None:
+    replica = Surroundings()
+    pauses_s = [poll(replica) for _ in range(50)]
+    assert pauses_s[:7] == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0], rel=0.11)
+    assert max(pauses_s) <= replica.poll_s
 
 
 def test_it_polls_again_soon_after_it_found_other_due_jobs(idle: Surroundings) -> None:

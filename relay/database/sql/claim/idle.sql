@@ -1,9 +1,18 @@
--- Raises or lowers the idle flag, which tells the producers' trigger whether an idle replica waits for a NOTIFY.
+-- Raises or lowers the idle flag, which tells the producers' trigger whether a replica waits for a NOTIFY.
 --
--- The raised flag is the time in seconds when a replica was last idle, and counts for 15 s. So the flag of a killed
--- replica expires on its own. The lowered flag is 0.
+-- The raised flag is the time in seconds when a replica last wanted it, and counts for 15 s. So the flag of a killed
+-- replica expires on its own. The lowered flag is 0. Whoever lowers a raised flag tells the other replicas, which would
+-- otherwise wait for NOTIFYs that do not come.
 --
--- locks   none that lasts. A sequence is written outside of the transaction, and everyone sees its value at once.
-SELECT setval('outbox.idle', flag.value)
-  FROM (SELECT CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END AS value) flag
- WHERE pg_sequence_last_value('outbox.idle') IS DISTINCT FROM flag.value
+-- The commit does not wait for the disk, so it holds the lock for NOTIFY only for a moment. If a crash loses the value,
+-- the replicas write it again.
+--
+-- locks   the lock for NOTIFY, during the commit. A sequence is written outside of the transaction, so everyone sees its
+--         value at once, even while the commit waits for that lock.
+SELECT set_config('synchronous_commit', 'off', true),
+       setval('outbox.idle', flag.value),
+       CASE WHEN flag.value = 0 AND flag.before > 0 THEN pg_notify('outbox', 'flag lowered') END
+  FROM (SELECT CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END AS value,
+               pg_sequence_last_value('outbox.idle') AS before
+        OFFSET 0) flag
+ WHERE flag.before IS DISTINCT FROM flag.value

@@ -45,8 +45,9 @@ recorded AS (
 ),
 flag AS MATERIALIZED (
     -- Read in the last SELECT, since an unread CTE is not executed.
-    SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint) AS value
-     WHERE %(idle)s::boolean
+    -- Compatibility: a replica of schema 9 leaves the value 1 behind, which would never expire.
+    SELECT setval('outbox.idle', CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END) AS value
+     WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
 )
 SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
        (SELECT jsonb_object_agg(s.key, s.value -> 'until')

@@ -1,0 +1,65 @@
+"""The statements that write the idle flag, and that tell a replica what NOTIFYs would cost."""
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.database.store.fleet import Fleet
+from relay.model.served import ServedDestinations
+from tests.support.databases import connected
+from tests.support.table import value
+
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', 'shop', '{}' FROM generate_series(1, %s)"
+FLAG = "SELECT pg_sequence_last_value('outbox.idle')"
+
+
+@pytest.mark.parametrize(("commits", "jobs_in_each"), [(0, 1), (7, 1), (3, 10), (30, 10)])
+async def test_a_transaction_counts_once_however_many_jobs_it_inserts(store, connection, commits, jobs_in_each):
+    await connection.execute(INSERT, [5])
+    before = await store.producers(after_id=None)
+    for _ in range(commits):
+        await connection.execute(INSERT, [jobs_in_each])
+    after = await store.producers(after_id=before.last_id)
+    assert (before.commits, after.commits) == (0, pytest.approx(commits))
+
+
+async def test_jobs_that_are_deleted_already_count_as_a_transaction_each(store, connection):
+    await connection.execute(INSERT, [1])
+    before = await store.producers(after_id=None)
+    await connection.execute(INSERT, [7])
+    await connection.execute("DELETE FROM outbox.job")
+    assert (await store.producers(after_id=before.last_id)).commits == 7
+
+
+async def test_a_transaction_that_is_open_when_the_flag_is_raised_can_be_seen(store, database):
+    async with await psycopg.AsyncConnection.connect(database) as producer:
+        await producer.execute(INSERT, [1])
+        its_id = await value(producer, "SELECT pg_current_xact_id()::text::bigint")
+        await store.set_idle(idle=True)
+        found = await store.producers(after_id=None)
+    assert found.oldest_transaction <= its_id < found.next_transaction
+
+
+async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(store, connection):
+    await connection.execute("LISTEN outbox")
+    for idle in (False, True, True, False, False):
+        await store.set_idle(idle=idle)
+    async with connected(connection.info.dsn) as other:
+        await other.execute("NOTIFY outbox, 'the end'")
+    assert [each.payload async for each in connection.notifies(timeout=30, stop_after=2)] == ["flag lowered", "the end"]
+
+
+async def test_a_beat_lowers_a_flag_that_would_never_expire(store, connection):
+    await connection.execute("SELECT setval('outbox.idle', 1)")
+    await Fleet(store.database, ServedDestinations(), name="one").beat({}, idle=False)
+    assert await value(connection, FLAG) == 0
+
+
+async def test_the_databases_of_a_server_name_the_same_server(store, new_database):
+    await migrate(new_database)
+    async with Database(new_database, name="other") as other:
+        fleets = [Fleet(each, ServedDestinations(), name="one") for each in (store.database, other)]
+        for fleet in fleets:
+            await fleet.beat({}, idle=False)
+    assert len({fleet.commit.server for fleet in fleets}) == 1

@@ -1,0 +1,107 @@
+"""Replicas switch NOTIFY off while it would make slow commits wait for each other. `make commits` has the rates."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from relay.database.schema.migrate import migrate
+from tests.conftest import new_sandbox
+from tests.support.configuration import named
+from tests.support.databases import connected, run
+from tests.support.pooler import pgbouncer
+from tests.support.ports import free_port
+from tests.support.postgres import Postgres
+from tests.support.table import until, value
+
+RAISED = "SELECT pg_sequence_last_value('outbox.idle') > 0"
+LOWERED = "SELECT pg_sequence_last_value('outbox.idle') = 0"
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
+RARE_POLLS = {"idle_poll_s": 600}
+
+
+@pytest.fixture(scope="module")
+async def slow():
+    """Two databases of a server whose commits take 20 ms, so that NOTIFY allows 50 of them a second."""
+    options = {"commit_delay": "20000", "commit_siblings": "0"}
+    with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres:
+        north = postgres.create_database("north")
+        await migrate(north)
+        yield {"north": north, "south": postgres.create_database("south", template="north")}
+
+
+@pytest.fixture
+async def north(slow, installation):
+    """A connection to the installation's database. No flag is left from an earlier test."""
+    installation.dsn = slow["north"]
+    for dsn in slow.values():
+        await run(dsn, "TRUNCATE outbox.job, outbox.replica; SELECT setval('outbox.idle', 0)")
+    async with connected(slow["north"]) as connection:
+        yield connection
+
+
+@contextlib.asynccontextmanager
+async def producing(dsn):
+    """Two producers commit one job after the other."""
+    stop = asyncio.Event()
+
+    async def produce():
+        async with connected(dsn) as producer:
+            while not stop.is_set():
+                await producer.execute(INSERT)
+
+    producers = asyncio.gather(produce(), produce())
+    try:
+        yield
+    finally:
+        stop.set()
+        await producers
+
+
+async def test_busy_producers_lower_the_flag_and_a_trickle_is_announced_again(installation, north, receiver):
+    installation.configure({"shop": {"url": receiver.url()}})
+    await installation.start_two()
+    await until(north, RAISED)
+    async with producing(installation.dsn):
+        await until(north, LOWERED)
+    await until(north, RAISED)
+    await north.execute("LISTEN outbox")
+    await run(installation.dsn, INSERT)
+    assert [each.payload async for each in north.notifies(timeout=30, stop_after=1)] == ["shop"]
+
+
+async def test_the_flag_falls_although_the_replica_claims_nothing(installation, north):
+    installation.configure({"mail": {"url": f"http://127.0.0.1:{free_port()}/"}})
+    await installation.start()
+    await until(north, RAISED)
+    async with producing(installation.dsn):
+        await until(north, LOWERED)
+
+
+async def test_busy_producers_lower_the_flag_in_another_database_of_their_server(installation, slow, north, receiver):
+    installation.configure({"shop": {"url": receiver.url()}}, databases=named(slow))
+    await installation.start()
+    await until(north, RAISED)
+    async with producing(slow["south"]):
+        await until(north, LOWERED)
+
+
+async def test_a_replica_polls_when_another_has_lowered_the_flag(installation, north, receiver):
+    installation.configure({"shop": {"url": receiver.url()}}, replica=RARE_POLLS)
+    await installation.start()
+    await until(north, RAISED)
+    await north.execute("NOTIFY outbox, 'flag lowered'")
+    await until(north, LOWERED)
+    await north.execute(INSERT)
+    await receiver.wait_for(1)
+
+
+async def test_a_replica_whose_listen_is_pooled_asks_for_no_notify(installation, north, receiver, sandbox):
+    with pgbouncer(sandbox, installation.dsn) as pooled:
+        installation.configure({"shop": {"url": receiver.url()}}, database={"listen_dsn": pooled})
+        replica = await installation.start()
+        await replica.event("listen_hears_nothing")
+        await north.execute(INSERT)
+        await receiver.wait_for(1)
+        assert await value(north, LOWERED)
+        assert await replica.stop() == 0

@@ -1,0 +1,175 @@
+"""When the idle flag is raised and lowered, on a clock that the test sets."""
+
+import random
+
+import pytest
+
+from relay.model.notification import CommitTime, Producers
+from relay.pipeline.claim.flag import IdleFlag
+from relay.pipeline.claim.notify_lock import NotifyLocks
+
+COMMITS_S = [0.002, 0.005, 0.02, 0.2]
+
+
+class Outbox:
+    """One database's flag at a replica. It is written as soon as the rule wakes its loop."""
+
+    def __init__(self, commit_s, locks=None, *, server=1.0, notify=True, hears=True):
+        self.now_s, self.hears, self.writes, self.is_woken = 1_000.0, hears, [], True
+        self.flag = IdleFlag(
+            notify=notify,
+            hears=lambda: self.hears,
+            locks=NotifyLocks() if locks is None else locks,
+            wake=lambda: setattr(self, "is_woken", True),
+        )
+        self.flag.on_measured(CommitTime(server, commit_s))
+        self.write_if_woken()
+
+    def write(self):
+        if (idle := self.flag.to_write(self.now_s)) is not None:
+            self.writes.append(idle)
+            self.flag.on_written(idle=idle)
+
+    def write_if_woken(self):
+        if self.is_woken:
+            self.is_woken = False
+            self.write()
+
+    def hear(self, after_s):
+        """Hears of a commit after so many seconds."""
+        self.now_s += after_s
+        self.flag.on_commit(self.now_s)
+        self.write_if_woken()
+
+    def saturate(self, commit_s):
+        """Hears commits that follow each other without a pause; returns the seconds until the flag has fallen."""
+        began_s = self.now_s
+        while self.flag.raised and self.now_s < began_s + 60:
+            self.hear(commit_s)
+        return self.now_s - began_s
+
+    def pass_a_second(self, commits=0.0, oldest_transaction=9, next_transaction=9):
+        self.now_s += 1.0
+        self.write()
+        if self.flag.needs_look:
+            self.flag.on_looked(self.now_s, Producers(commits, 1, oldest_transaction, next_transaction))
+
+
+@pytest.mark.parametrize("commit_s", COMMITS_S)
+def test_commits_that_wait_for_each_other_lower_the_flag_at_once(commit_s):
+    assert Outbox(commit_s).saturate(commit_s) <= 0.15 + 2 * commit_s
+
+
+@pytest.mark.parametrize("commit_s", COMMITS_S)
+@pytest.mark.parametrize(("busy", "raised"), [(0.2, True), (0.3, False)])
+def test_the_flag_falls_if_the_lock_is_busy_for_a_quarter_of_the_time(commit_s, busy, raised):
+    outbox = Outbox(commit_s)
+    while outbox.flag.raised and outbox.now_s < 1_060:
+        outbox.hear(commit_s / busy)
+    assert outbox.flag.raised == raised
+
+
+@pytest.mark.parametrize("commit_s", [0.0001, 0.002, 0.005, 0.02])
+def test_a_random_trickle_is_announced_for_an_hour(commit_s):
+    outbox, rng = Outbox(commit_s), random.Random(1)
+    for _ in range(7_200):
+        outbox.hear(commit_s + rng.expovariate(2.0))
+    assert outbox.writes == [True]
+
+
+def test_very_many_notifies_lower_the_flag_although_commits_are_fast():
+    assert Outbox(0.00001).saturate(0.001) < 1.0
+
+
+@pytest.mark.parametrize(("measured_s", "raised"), [([0.9], True), ([0.9, 0.9], False), ([0.9, 0.9, 0, 0, 0], False)])
+def test_one_slow_commit_is_ignored_and_two_are_not(measured_s, raised):
+    outbox = Outbox(0.001)
+    for seconds in measured_s:
+        outbox.flag.on_measured(CommitTime(1.0, seconds))
+    outbox.saturate(0.1)
+    assert outbox.flag.raised == raised
+
+
+def test_databases_with_low_rates_lower_all_flags_of_their_server_and_no_other():
+    locks = NotifyLocks()
+    together = [Outbox(0.02, locks) for _ in range(16)]
+    apart = Outbox(0.02, locks, server=2.0)
+    # Each has three commits a second, and half of them have had none when the flags fall.
+    for place, outbox in enumerate(together[:8]):
+        outbox.hear(0.02 * (place + 1))
+    for outbox in (*together, apart):
+        outbox.write_if_woken()
+    assert [outbox.flag.raised for outbox in (*together, apart)] == [False] * 16 + [True]
+
+
+def test_a_database_that_wakes_beside_busy_ones_leaves_its_flag_down():
+    locks = NotifyLocks()
+    busy = Outbox(0.02, locks)
+    busy.saturate(0.02)
+    assert Outbox(0.02, locks).writes == []
+
+
+@pytest.mark.parametrize("commit_s", COMMITS_S)
+def test_the_flag_stays_down_while_producers_are_busy(commit_s):
+    outbox = Outbox(commit_s)
+    outbox.saturate(commit_s)
+    for _ in range(600):
+        outbox.pass_a_second(commits=2 / commit_s)
+    assert outbox.writes == [True, False]
+
+
+def test_the_flag_is_raised_five_seconds_after_a_burst_has_become_a_trickle():
+    outbox, raised = Outbox(0.02), []
+    outbox.saturate(0.02)
+    for _ in range(5):
+        outbox.pass_a_second(commits=3)
+        raised.append(outbox.flag.raised)
+    assert raised == [False] * 4 + [True]
+
+
+def test_a_flag_that_another_replica_raises_for_busy_producers_is_lowered_again():
+    outbox = Outbox(0.02)
+    outbox.saturate(0.02)
+    for _ in range(8):
+        outbox.hear(0.02)
+    assert outbox.writes == [True, False, False]
+
+
+def test_a_replica_follows_one_that_has_lowered_the_flag():
+    outbox = Outbox(0.001)
+    outbox.flag.on_lowered_elsewhere(outbox.now_s)
+    outbox.write_if_woken()
+    assert outbox.writes == [True, False]
+
+
+def test_jobs_count_as_announced_once_the_transactions_have_ended_that_saw_the_lowered_flag():
+    outbox, announces = Outbox(0.001), []
+    for oldest, following in ((5, 9), (8, 20), (9, 30)):
+        outbox.pass_a_second(oldest_transaction=oldest, next_transaction=following)
+        announces.append(outbox.flag.announces)
+    assert (announces, outbox.flag.needs_look) == ([False, False, True], False)
+
+
+def test_a_replica_that_hears_nothing_never_raises_the_flag():
+    outbox = Outbox(0.001, hears=False)
+    assert (outbox.writes, outbox.flag.needs_look) == ([], False)
+
+
+def test_a_replica_lowers_its_flag_while_its_listen_is_lost():
+    outbox = Outbox(0.001)
+    for outbox.hears in (False, True):
+        outbox.write()
+    assert outbox.writes == [True, False, True]
+
+
+def test_without_notify_the_flag_is_lowered_once():
+    outbox = Outbox(0.001, notify=False)
+    outbox.pass_a_second()
+    assert (outbox.writes, outbox.flag.needs_look) == ([False], False)
+
+
+def test_a_lowering_that_has_failed_is_asked_for_again():
+    outbox = Outbox(0.001)
+    outbox.flag.on_lowered_elsewhere(outbox.now_s)
+    outbox.flag.begin_lowering()
+    assert (outbox.flag.raised, outbox.flag.to_write(outbox.now_s)) == (False, False)
