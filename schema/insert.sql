@@ -515,10 +515,10 @@ COMMENT ON FUNCTION outbox.route_unrouted IS 'Sends unrouted jobs on to those wh
 
 -- The idle flag
 
--- A transaction with a NOTIFY holds a server-wide lock while it commits, so producers send one only while a replica is
--- idle. This flag has the second in which an idle replica was last seen, or 0. It counts for 15 s, so the flag of a
--- killed replica expires. It is a sequence, because a sequence is read and written outside of transactions: its value
--- is always current, and nobody waits for a row lock.
+-- A transaction with a NOTIFY holds a server-wide lock while it commits, so producers send one only while a replica
+-- asks for it. This flag has the second in which one last did, or 0. It counts for 15 s, so the flag of a killed
+-- replica expires. It is a sequence, because a sequence is read and written outside of transactions: its value is always
+-- current, and nobody waits for a row lock.
 --
 -- Compatibility: replicas of schema 9 write 1, which counts without a time limit.
 CREATE SEQUENCE outbox.idle MINVALUE 0 START 0 CACHE 1;

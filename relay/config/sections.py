@@ -169,8 +169,8 @@ class ReplicaSection(Section):
     """Longest time between two polls for due jobs while inserts wake the replica by NOTIFY. It bounds the delay of jobs
     that no NOTIFY announces. Less than `poll_s` counts as `poll_s`."""
     notify: bool = True
-    """Whether inserts wake idle replicas by NOTIFY. PostgreSQL does not allow NOTIFY together with PREPARE
-    TRANSACTION."""
+    """Whether inserts wake replicas by NOTIFY, while that slows no commits. PostgreSQL does not allow NOTIFY together
+    with PREPARE TRANSACTION."""
     drain_s: Seconds = 25.0
     """How long a stopping replica lets requests in flight finish before it releases the remaining jobs. Unless it is
     set, it grows with the longest `deadline_s`, and shrinks to fit into `termination_grace_s`."""

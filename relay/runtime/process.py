@@ -59,7 +59,7 @@ class Process:
         #: What is wrong with this replica itself. The replica writes these findings to each database.
         self.findings = OwnFindings()
         self.failure_log = FailureLog()
-        #: The databases of one server share a lock, so their idle flags fall together.
+        #: The databases of one server share a lock, so their producers are counted together.
         self.notify_locks = NotifyLocks()
         self.senders = senders
         #: How many events about the relay could not be written, in all databases together.

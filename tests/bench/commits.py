@@ -1,8 +1,9 @@
 """The producers' rate beside replicas with default settings, as a share of their rate with `replica.notify: false`.
 
-`commit_delay` makes each commit as slow as a synchronous standby would. The producers are pgbench, and each commits one
-job after the other. A turn begins with an empty table and new, idle replicas, so it includes the time that they need to
-lower the idle flag. The exit code is 1 if a share is below 0.8.
+`commit_delay` makes each commit as slow as a synchronous standby would, and the data is in memory if there is room, so
+that no disk adds to that. The producers are pgbench, and each commits one job after the other. A turn begins with an
+empty table and new, idle replicas, so it includes the time that they need to lower the idle flag. The exit code is 1 if
+a share is below 0.8.
 """
 
 import argparse
@@ -19,6 +20,7 @@ from itertools import product
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.bench.rig import receiver
+from tests.conftest import new_sandbox
 from tests.support import configuration, endpoints
 from tests.support.databases import connected, copy_of, run
 from tests.support.pooler import pgbouncer
@@ -136,7 +138,7 @@ class Bench:
 async def measure(case: Case, *, seconds: int, turns: int) -> dict[str, object]:
     """Alternates turns with NOTIFY and without. The share is the median of those of the pairs."""
     options = {"commit_delay": str(1000 * case.commit_ms), "commit_siblings": "0", "max_connections": "300"}
-    with Sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres, receiver(0) as url:
+    with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres, receiver(0) as url:
         empty = postgres.create_database("empty")
         await migrate(empty, endpoints=case.script == "tenant")
         await run(empty, _ORDERS)

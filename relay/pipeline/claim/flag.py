@@ -3,11 +3,11 @@
 from collections.abc import Callable
 
 from relay.model.notification import CommitTime, Producers
-from relay.pipeline.claim.notify_lock import NotifyLock, NotifyLocks
+from relay.pipeline.claim.notify_lock import DATABASE_BURST_S, LockTime, NotifyLock, NotifyLocks
 
 
 class IdleFlag:
-    """Wants the flag of one database raised, unless its server's lock for NOTIFY is crowded.
+    """Wants the flag of one database raised, unless its producers crowd the lock for NOTIFY, alone or with others'.
 
     A replica that does not hear the NOTIFYs could not count them, so it never raises the flag. Neither does one without
     `notify`. While the flag is raised, every beat refreshes it (`relay.pipeline.beat`).
@@ -24,6 +24,7 @@ class IdleFlag:
         self._wake = wake
         # None until a commit has been measured.
         self._lock: NotifyLock | None = None
+        self._own_time = LockTime(DATABASE_BURST_S)
         #: Whether this replica has raised the flag.
         self.raised = False
         # Whether the flag has to be lowered although this replica has not raised it.
@@ -66,15 +67,19 @@ class IdleFlag:
 
     def on_commit(self, now_s: float) -> None:
         """Counts a transaction whose NOTIFY has arrived."""
-        if self._lock is not None and self._lock.count(now_s):
+        if (lock := self._lock) is None:
+            return
+        alone = self._own_time.add(now_s, 1, lock.commit_s)
+        # The commits that still wait for the lock after the flag has fallen are no reason to lower other flags.
+        if alone or (not self._own_time.is_crowded(now_s) and lock.add(now_s, 1)):
             # The NOTIFY shows that the flag is raised, perhaps by another replica.
             self._must_lower = True
             self._wake()
 
     def on_lowered_elsewhere(self, now_s: float) -> None:
         """Follows a replica that has lowered the flag, so that no beat of this one raises it again."""
-        if self._lock is not None:
-            self._lock.crowd(now_s)
+        self._own_time.crowd(now_s)
+        self._wake()
 
     def on_looked(self, now_s: float, producers: Producers) -> None:
         """Records what producers have done since the last look.
@@ -86,14 +91,16 @@ class IdleFlag:
         if self.raised:
             self._silent_below = self._silent_below or producers.next_transaction
             self._silent_have_ended = producers.oldest_transaction >= self._silent_below
-        elif self._lock is not None:
-            self._lock.count(now_s, producers.commits)
+        elif (lock := self._lock) is not None and not self._own_time.add(now_s, producers.commits, lock.commit_s):
+            # A database that is busy by itself stays down, so only the others count for the server.
+            lock.add(now_s, producers.commits)
 
     # What it writes
 
     def to_write(self, now_s: float) -> bool | None:
         """Returns True to raise the flag, False to lower it, and None to leave it as it is."""
-        if self._can_raise and self._lock is not None and not self._lock.is_crowded(now_s):
+        is_crowded = self._own_time.is_crowded(now_s) or (self._lock is not None and self._lock.is_crowded(now_s))
+        if self._can_raise and not is_crowded:
             return None if self.raised else True
         return False if self.raised or self._must_lower else None
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 
 import pytest
 
@@ -17,17 +18,18 @@ from tests.support.table import until, value
 RAISED = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 LOWERED = "SELECT pg_sequence_last_value('outbox.idle') = 0"
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
+OTHERS = [f"shop{number}" for number in range(7)]
 RARE_POLLS = {"idle_poll_s": 600}
 
 
 @pytest.fixture(scope="module")
 async def slow():
-    """Two databases of a server whose commits take 20 ms, so that NOTIFY allows 50 of them a second."""
+    """Eight databases of a server whose commits take 20 ms, so that NOTIFY allows 50 of them a second."""
     options = {"commit_delay": "20000", "commit_siblings": "0"}
     with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres:
         north = postgres.create_database("north")
         await migrate(north)
-        yield {"north": north, "south": postgres.create_database("south", template="north")}
+        yield {"north": north} | {name: postgres.create_database(name, template="north") for name in OTHERS}
 
 
 @pytest.fixture
@@ -41,21 +43,30 @@ async def north(slow, installation):
 
 
 @contextlib.asynccontextmanager
-async def producing(dsn):
-    """Two producers commit one job after the other."""
+async def producing(*dsns):
+    """Commits one job after the other, in each of these databases by turns."""
     stop = asyncio.Event()
 
     async def produce():
-        async with connected(dsn) as producer:
+        async with contextlib.AsyncExitStack() as stack:
+            producers = itertools.cycle([await stack.enter_async_context(connected(dsn)) for dsn in dsns])
             while not stop.is_set():
-                await producer.execute(INSERT)
+                await next(producers).execute(INSERT)
 
-    producers = asyncio.gather(produce(), produce())
+    task = asyncio.create_task(produce())
     try:
         yield
     finally:
         stop.set()
-        await producers
+        await task
+
+
+async def start_on_all(installation, receiver, dsns):
+    installation.configure({"shop": {"url": receiver.url()}}, databases=named(dsns))
+    await installation.start()
+    for dsn in dsns.values():
+        async with connected(dsn) as connection:
+            await until(connection, RAISED)
 
 
 async def test_busy_producers_lower_the_flag_and_a_trickle_is_announced_again(installation, north, receiver):
@@ -78,12 +89,20 @@ async def test_the_flag_falls_although_the_replica_claims_nothing(installation, 
         await until(north, LOWERED)
 
 
-async def test_busy_producers_lower_the_flag_in_another_database_of_their_server(installation, slow, north, receiver):
-    installation.configure({"shop": {"url": receiver.url()}}, databases=named(slow))
-    await installation.start()
-    await until(north, RAISED)
-    async with producing(slow["south"]):
+async def test_databases_that_are_busy_only_together_lower_every_flag_of_their_server(
+    installation, slow, north, receiver
+):
+    await start_on_all(installation, receiver, slow)
+    async with producing(*(slow[name] for name in OTHERS)):
         await until(north, LOWERED)
+
+
+async def test_a_busy_database_leaves_the_flag_of_a_quiet_one_raised(installation, slow, north, receiver):
+    await start_on_all(installation, receiver, {name: slow[name] for name in ("north", "shop0")})
+    async with connected(slow["shop0"]) as busy, producing(slow["shop0"]):
+        await until(busy, LOWERED)
+        await until(busy, "SELECT count(*) > 100 FROM outbox.job")
+        assert await value(north, RAISED)
 
 
 async def test_a_replica_polls_when_another_has_lowered_the_flag(installation, north, receiver):

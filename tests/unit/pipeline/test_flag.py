@@ -90,23 +90,69 @@ def test_one_slow_commit_is_ignored_and_two_are_not(measured_s, raised):
     assert outbox.flag.raised == raised
 
 
+class Server:
+    """Sixteen databases of one server, whose commits take 20 ms."""
+
+    def __init__(self):
+        self.locks = NotifyLocks()
+        self.outboxes = [Outbox(0.02, self.locks) for _ in range(16)]
+
+    @property
+    def raised(self):
+        for outbox in self.outboxes:
+            outbox.write_if_woken()
+        return [outbox.flag.raised for outbox in self.outboxes]
+
+    def hear(self, places):
+        """Hears commits of the databases at these places, one right after the other."""
+        for place in places:
+            for outbox in self.outboxes:
+                outbox.now_s += 0.02
+            self.outboxes[place].hear(0.0)
+
+    def pass_seconds(self, seconds, commits):
+        for _ in range(seconds):
+            for outbox, its_commits in zip(self.outboxes, commits, strict=True):
+                outbox.pass_a_second(its_commits)
+
+
 def test_databases_with_low_rates_lower_all_flags_of_their_server_and_no_other():
-    locks = NotifyLocks()
-    together = [Outbox(0.02, locks) for _ in range(16)]
-    apart = Outbox(0.02, locks, server=2.0)
-    # Each has three commits a second, and half of them have had none when the flags fall.
-    for place, outbox in enumerate(together[:8]):
-        outbox.hear(0.02 * (place + 1))
-    for outbox in (*together, apart):
-        outbox.write_if_woken()
-    assert [outbox.flag.raised for outbox in (*together, apart)] == [False] * 16 + [True]
+    server = Server()
+    apart = Outbox(0.02, server.locks, server=2.0)
+    server.hear(range(15))
+    apart.write()
+    assert (server.raised, apart.flag.raised) == ([False] * 16, True)
 
 
-def test_a_database_that_wakes_beside_busy_ones_leaves_its_flag_down():
-    locks = NotifyLocks()
-    busy = Outbox(0.02, locks)
-    busy.saturate(0.02)
-    assert Outbox(0.02, locks).writes == []
+def test_their_flags_stay_down_while_they_are_busy_together():
+    server = Server()
+    server.hear(range(15))
+    assert not any(server.raised)
+    for outbox in server.outboxes:
+        outbox.flag.on_lowered_elsewhere(outbox.now_s)  # a replica hears its own NOTIFY too
+    server.pass_seconds(60, [2] * 16)
+    assert [outbox.writes for outbox in server.outboxes] == [[True, False]] * 16
+
+
+def test_a_database_that_wakes_beside_them_leaves_its_flag_down():
+    server = Server()
+    server.hear(range(15))
+    assert Outbox(0.02, server.locks).writes == []
+
+
+def test_a_trickle_stays_announced_beside_a_busy_database():
+    server = Server()
+    server.hear([1, *[0] * 64, 1])
+    server.pass_seconds(60, [3_000, 1, *[0] * 14])
+    assert server.raised == [False] + [True] * 15
+    assert server.outboxes[1].writes == [True]
+
+
+def test_a_trickle_is_announced_again_while_other_databases_stay_busy():
+    server = Server()
+    server.hear(range(15))
+    server.pass_seconds(6, [100] * 15 + [1])
+    assert server.raised == [False] * 15 + [True]
 
 
 @pytest.mark.parametrize("commit_s", COMMITS_S)
