@@ -87,7 +87,8 @@ class DatabaseSection(Section):
     """With `sleep_after_s`: how many databases of one server a replica keeps awake at a time. The others take turns."""
     connection_reserve: Annotated[int, Field(ge=0, le=100_000), Number] | None = None
     """With `databases`: how many of a server's connections must stay free for a replica to open a further database on
-    it. 0 turns this off. Default: a tenth of the server's `max_connections`."""
+    it. A number that you set holds from the replica's second database on that server, and 0 turns this off. Default: a
+    tenth of the server's `max_connections`, from the fourth database on."""
     _name: str = PrivateAttr(default="")
     _address: Mapping[str, str] = PrivateAttr(default={})
     _prefix: str = PrivateAttr(default="database.")

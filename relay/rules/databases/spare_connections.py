@@ -3,6 +3,8 @@
 from typing import NamedTuple
 
 _RESERVED_SHARE = 10
+# So few databases take too few connections to be the cause of a full server.
+_FEW = 3
 
 
 class Room(NamedTuple):
@@ -12,6 +14,14 @@ class Room(NamedTuple):
     allowed: int
     used: int
     own: int
+
+
+def is_exempt(databases: int, reserve: int | None) -> bool:
+    """Whether a replica may have this number of open `databases` at a server, however full that is.
+
+    `reserve` is None unless the user has set it. Such a reserve holds for every database but the first.
+    """
+    return reserve == 0 or databases <= (_FEW if reserve is None else 1)
 
 
 def lack_of(room: Room, *, databases: int, each: int, reserve: int | None, sleeps: bool) -> str | None:

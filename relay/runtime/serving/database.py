@@ -26,7 +26,7 @@ from relay.operator.databases import identity
 from relay.rules.databases.duplicates import oid_of
 from relay.rules.databases.lifecycle import ANSWER_S, SOON_S, Refusal, Serving, Work
 from relay.rules.databases.server_limits import Server
-from relay.rules.databases.spare_connections import Room, lack_of, remedy
+from relay.rules.databases.spare_connections import Room, is_exempt, lack_of, remedy
 from relay.rules.databases.visit_schedule import lacks_sync
 from relay.runtime.outbox.outbox import Outbox, outbox_pool
 from relay.runtime.outbox.registry import RegistryKeeper
@@ -378,12 +378,9 @@ class ServedDatabase:
         return False
 
     async def _has_room(self, database: Database, databases: int) -> bool:
-        """Whether the server has connections left for this database. If not, records the refusal.
-
-        The first database at a server is never refused.
-        """
+        """Whether the server has connections left for this database. If not, records the refusal."""
         section, process = self.section, self._process
-        if databases == 1 or section.connection_reserve == 0:
+        if is_exempt(databases, section.connection_reserve):
             return True
         [row] = await database.fetch("room", {"name": process.connection_name})
         each, reserve = 1 + process.settings.replica.notify, section.connection_reserve

@@ -4,8 +4,10 @@ import contextlib
 
 import pytest
 
+from tests.support.cases import long_except
 from tests.support.configuration import named
 from tests.support.databases import connected, insert, origins
+from tests.support.receiver import accept
 from tests.support.table import until, value
 from tests.system.sleep.sleepers import eventually
 
@@ -16,6 +18,11 @@ MORE_THAN_ALL = 1_000
 @pytest.fixture(scope="module")
 def twelve(own, template):
     return {f"shop{number}": own.create_database(f"shop{number}", template=template) for number in range(12)}
+
+
+@pytest.fixture
+def three(twelve):
+    return dict(list(twelve.items())[:3])
 
 
 @pytest.fixture
@@ -39,14 +46,18 @@ def names(replica, event, **fields):
     return {each["database"] for each in replica.logged(event, **fields)}
 
 
-async def judged(installation, receiver, dsns, *, notify=True, **database):
-    """Starts a replica, and waits until it has served or refused each database."""
+def configure(installation, receiver, dsns, *, notify=True, **database):
     installation.configure(
         {"shop": {"url": receiver.url(), "topics": ["*"]}},
         database=database,
         databases=named(dsns),
         replica={"notify": notify},
     )
+
+
+async def judged(installation, receiver, dsns, **settings):
+    """Starts a replica, and waits until it has served or refused each database."""
+    configure(installation, receiver, dsns, **settings)
     replica = await installation.start()
     await eventually(
         lambda: names(replica, "database_served") | names(replica, "database_unserved") == set(dsns),
@@ -67,6 +78,45 @@ async def test_a_replica_opens_no_database_that_would_take_from_the_reserve(
     assert {each["state"] for each in replica.logged("database_unserved")} == {"no_room"}
     assert len(names(replica, "database_served")) <= 7
     assert await value(connection, CLIENTS) < 100
+
+
+@pytest.mark.parametrize("mode", long_except(["awake", "sleeping", "until idle"], "awake", "until idle"))
+async def test_three_databases_are_served_beside_an_application_that_holds_82_connections(
+    installation, receiver, own, three, application, mode
+):
+    configure(installation, receiver, three, **({"sleep_after_s": 60} if mode == "sleeping" else {}))
+    assert (await installation.command("sync")).code == 0
+    for dsn in three.values():
+        await insert(dsn)
+    # A usual server keeps three more for superusers, and this one keeps none.
+    await leave_free(application, own, 100 - 82 - 3)
+    # The receiver answers once all three have sent, so that none makes room for another.
+
+    async def answer(arrival):
+        await receiver.wait_arrived(3)
+        return await accept(arrival)
+
+    receiver.answer = answer
+
+    if mode == "until idle":
+        done = await installation.command("run", "--until-idle")
+        assert (done.code, "no_room" in done.error) == (0, False)
+    else:
+        await installation.start()
+
+    assert set(origins(await receiver.wait_for(3))) == set(three)
+
+
+@pytest.mark.parametrize(("reserve", "served"), [({}, 3), ({"connection_reserve": 10}, 1)])
+async def test_a_reserve_spares_three_databases_by_default_and_one_if_it_is_set_to_the_same_number(
+    installation, receiver, own, twelve, application, reserve, served
+):
+    await leave_free(application, own, 13)
+
+    replica = await judged(installation, receiver, dict(list(twelve.items())[:4]), **reserve)
+
+    assert len(names(replica, "database_served")) == served
+    assert {each["state"] for each in replica.logged("database_unserved")} == {"no_room"}
 
 
 async def test_a_database_that_does_not_fit_is_reported_with_the_remedy(installation, receiver, several):
@@ -106,12 +156,12 @@ async def test_the_first_database_of_each_server_is_served_whatever_the_reserve(
 async def test_a_reserve_of_zero_lets_a_replica_take_the_last_connections(
     installation, receiver, own, twelve, application
 ):
-    await leave_free(application, own, 12)
-    three = dict(list(twelve.items())[:3])
+    await leave_free(application, own, 15)
+    four = dict(list(twelve.items())[:4])
 
-    replica = await judged(installation, receiver, three, connection_reserve=0, pool_size=2)
+    replica = await judged(installation, receiver, four, connection_reserve=0, pool_size=2)
 
-    assert names(replica, "database_served") == set(three)
+    assert names(replica, "database_served") == set(four)
 
 
 async def test_without_a_listener_a_database_counts_as_one_connection(installation, receiver, own, twelve, application):
