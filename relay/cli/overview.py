@@ -29,6 +29,7 @@ _TROUBLES: Mapping[Code, str] = {
     "endpoints_failing": "many endpoints fail at once",
     "replicas_disagree": "replicas disagree",
     "vacuum_held_back": "vacuum is held back",
+    "table_aged": "the job table needs maintenance",
 }
 
 

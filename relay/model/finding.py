@@ -35,6 +35,7 @@ _Warning = Literal[
     "configuration_refused",
     "database_duplicate",
     "vacuum_held_back",
+    "table_aged",
 ]
 Code = Literal[_Critical, _Warning]
 Level = Literal["critical", "warning"]

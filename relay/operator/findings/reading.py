@@ -9,10 +9,10 @@ from relay.database.row import Row
 from relay.database.schema.problems import sequence_problems, stopping_problems
 from relay.database.statements import Parameters
 from relay.database.store.rows import as_jsonb
-from relay.model.finding import worst_first
+from relay.model.finding import Finding, worst_first
 from relay.operator.capture.listing import captures_with_faults
 from relay.operator.destinations.registry import Destinations
-from relay.operator.findings import of_destination, of_outbox
+from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, NamedJobs, Registration
 from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.destination_condition import LastError
@@ -26,6 +26,9 @@ async def examine(database: Database, expected: Expected) -> Status:
     destinations = [replace(each, last_error=of_destination.last_error(each, facts)) for each in status.destinations]
     status = replace(status, destinations=destinations)
     found = [*of_outbox.findings(status, facts), *of_destination.findings(status, facts)]
+    # Neither VACUUM nor REINDEX helps before the holder is gone.
+    if status.vacuum_holder is None and (aged := await _aged_table(database)):
+        found.append(aged)
     return replace(status, findings=worst_first(found))
 
 
@@ -37,7 +40,13 @@ async def sampled_jobs(database: Database) -> frozenset[int]:
 
 def may_have_findings(expected: Expected) -> tuple[str, Parameters]:
     """Returns the statement whose only value is false if `examine` would find nothing in a sleeping database."""
-    return "may_have_findings", {"topics": as_jsonb({name: list(each) for name, each in expected.topics.items()})}
+    return "may_have_findings", {
+        "topics": as_jsonb({name: list(each) for name, each in expected.topics.items()}),
+        "age": of_table.AGE,
+        "dead_rows": of_table.DEAD_ROWS,
+        "index_bytes": of_table.INDEX_BYTES,
+        "bytes_per_row": of_table.BYTES_PER_ROW,
+    }
 
 
 async def _facts(database: Database, status: Status, expected: Expected) -> Facts:
@@ -62,6 +71,15 @@ async def _facts(database: Database, status: Status, expected: Expected) -> Fact
         table_problems=await _table_problems(database),
         reported={row.replica: received(row.findings) for row in reported},
     )
+
+
+async def _aged_table(database: Database) -> Finding | None:
+    [row] = await database.fetch("table_state", {})
+    table = row.into(of_table.TableState)
+    if not table.is_suspect:
+        return None
+    [use] = await database.fetch("table_use", {"vacuumed_at": table.vacuumed_at})
+    return of_table.aged(table, use.into(of_table.TableUse))
 
 
 async def _table_problems(database: Database) -> list[str]:

@@ -16,6 +16,8 @@ from relay.database.store import rows
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import may_have_findings
 from tests.integration.database.backlog import fill, fill_unseen, freeze
 from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
@@ -232,7 +234,9 @@ CASES = {
     "unrouted": given("unrouted", {"cap": 10}),
     "finding_jobs": given("finding_jobs", {"destinations": list(DESTINATIONS), "cap": 10, "running": True}, extra=400),
     "finding_outbox": given("finding_outbox", {}),
-    "may_have_findings": given("may_have_findings", {"topics": "{}"}, extra=100),
+    "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),
+    "table_state": given("table_state", {}),
+    "table_use": given("table_use", {"vacuumed_at": SCAN["after"]}),
     "sampled_jobs": given("sampled_jobs", {}, extra=200),
     "route_later": given("route_later", {}),
     "route_skipped": given("route_skipped", {"width": 64}),

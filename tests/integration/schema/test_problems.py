@@ -11,6 +11,8 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import Problem, add_problems, catalog_problems, sequence_problems
 from relay.database.statements import SQL
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import may_have_findings
 from relay.operator.restore.advance_ids import advance_ids
 from tests.integration.schema.rows import Connection, connected, insert
 from tests.integration.schema.test_packaging import relay
@@ -237,6 +239,6 @@ async def test_the_name_of_a_rule_is_quoted_in_the_suggested_statement(one: Conn
 
 async def test_a_visit_notices_that_policies_hide_every_job(copy: str) -> None:
     async with connected(copy) as owner, Database(make_conninfo(copy, user="schema_relay"), name="visit") as visitor:
-        assert await visitor.fetch("may_have_findings", {"topics": "{}"}) == [(False,)]
+        assert await visitor.fetch(*may_have_findings(Expected({}, 0))) == [(False,)]
         await owner.execute("ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY")
-        assert await visitor.fetch("may_have_findings", {"topics": "{}"}) == [(True,)]
+        assert await visitor.fetch(*may_have_findings(Expected({}, 0))) == [(True,)]

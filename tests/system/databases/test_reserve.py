@@ -80,7 +80,7 @@ async def test_a_replica_opens_no_database_that_would_take_from_the_reserve(
     assert await value(connection, CLIENTS) < 100
 
 
-@pytest.mark.parametrize("mode", long_except(["awake", "sleeping", "until idle"], "awake", "until idle"))
+@pytest.mark.parametrize("mode", long_except(["awake", "sleeping", "until idle"], "awake"))
 async def test_three_databases_are_served_beside_an_application_that_holds_82_connections(
     installation, receiver, own, three, application, mode
 ):

@@ -5,12 +5,14 @@ Each row breaks an installation, receives the finding at its `yield`, and then a
 
 # ruff: noqa: S608 - the statements are made of constants
 
+import re
 from collections.abc import Callable
 from typing import NamedTuple
 
 from aiohttp import web
 
 from tests.integration.database.fleets import disagree
+from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, execute
 from tests.support.connect_proxy import ConnectProxy
 from tests.support.databases import connected, dbname, run
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
@@ -319,6 +321,13 @@ async def transaction_is_forgotten(it):
     await it.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
     await it.sql((yield)["remedy"].partition("run ")[2])
     await other.close()
+
+
+@way("pending", "table_aged")
+async def autovacuum_is_off(it):
+    await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
+    await it.start()
+    await execute(it.dsn, *re.findall(r"run `([^`]+)`", (yield)["remedy"]))
 
 
 # Endpoints

@@ -1,5 +1,5 @@
 -- Whether a sleeping database can have a finding. It spares the visits of all others the statements of `relay status`.
--- `topics` has the configured topics of each destination.
+-- `topics` has the configured topics of each destination. The other parameters are the lowest limits of an aged table.
 --
 -- locks   none.
 -- index   job_due, job_running, job_dead and job_unrouted from one end; traffic_pkey. The registry and outbox.endpoint are
@@ -21,3 +21,13 @@ SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT
                  FROM outbox.captures() c
                 WHERE NOT c.enabled OR c.missing <> '{}' OR NOT c.key_is_primary OR outbox.capture_successor(c.tbl) IS NOT NULL)
+    OR EXISTS (SELECT
+                 FROM pg_class c
+                WHERE c.oid = 'outbox.job'::regclass
+                  AND (age(c.relfrozenxid) >= %(age)s::integer
+                       OR (SELECT age(t.relfrozenxid) FROM pg_class t WHERE t.oid = c.reltoastrelid) >= %(age)s::integer
+                       -- PostgreSQL 14 waits for its statistics collector, so a table that is too small is not asked.
+                       OR CASE WHEN pg_relation_size(c.oid) >= %(dead_rows)s::bigint
+                               THEN pg_stat_get_dead_tuples(c.oid) >= %(dead_rows)s::bigint END
+                       OR pg_indexes_size(c.oid)
+                          >= greatest(%(index_bytes)s::bigint, c.reltuples * %(bytes_per_row)s::integer)))
