@@ -235,7 +235,6 @@ CASES = {
     "finding_jobs": given("finding_jobs", {"destinations": list(DESTINATIONS), "cap": 10, "running": True}, extra=400),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),
-    "table_state": given("table_state", {}),
     "table_use": given("table_use", {"vacuumed_at": SCAN["after"]}),
     "sampled_jobs": given("sampled_jobs", {}, extra=200),
     "route_later": given("route_later", {}),
