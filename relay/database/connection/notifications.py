@@ -1,6 +1,7 @@
 """LISTEN and NOTIFY, on their own connections."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -8,12 +9,15 @@ from functools import partial
 import psycopg
 
 from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.connection.sharing import is_shared
 from relay.database.statements import SQL
 
 #: The errors that end a listening connection: unreachable, refused, or a standby, which does not support LISTEN.
 LOST = (psycopg.Error, OSError)
 _PROBE_TIMEOUT_S = 2.0
 _KEEPALIVE_S = 30.0
+# How many transactions may look for the pooled session that has the probe's LISTEN.
+_UNLISTEN_TRIES = 100
 
 #: Runs notify_probe.sql in the database of the producers.
 SendProbe = Callable[[], Awaitable[object]]
@@ -25,7 +29,10 @@ async def arrive(dsn: Dsn, producers_dsn: Dsn, connect_timeout_s: float) -> bool
     A pooler in transaction mode drops it, and another database does not receive it.
     """
     async with await _connect(dsn, connect_timeout_s, "relay check") as connection:
-        return await _probe(connection, partial(send_probe, producers_dsn, connect_timeout_s))
+        if await is_shared(connection, dsn, connect_timeout_s):
+            return False
+        arrives, _ = await _probe(connection, partial(send_probe, producers_dsn, connect_timeout_s))
+        return arrives
 
 
 async def listen(
@@ -42,13 +49,17 @@ async def listen(
 
     Raises one of LOST if the connection is lost before that.
 
-    `on_ready` is called after LISTEN, with whether a producer's NOTIFY arrives.
+    `on_ready` is called after LISTEN, with whether a producer's NOTIFY arrives. A session that a pooler may lend to
+    other clients gets no LISTEN: they would receive the notifications, and this connection would not.
     """
     async with await _connect(dsn, connect_timeout_s, name) as connection:
-        arrives = await _probe(connection, send)
-        # This handler gets the notifications that arrive together with the reply to a statement.
-        connection.add_notify_handler(lambda notify: on_notify(notify.payload))
-        await connection.execute(b"LISTEN outbox")
+        arrives = is_own = False
+        if not await is_shared(connection, dsn, connect_timeout_s):
+            arrives, is_own = await _probe(connection, send)
+        if is_own:
+            # This handler gets the notifications that arrive together with the reply to a statement.
+            connection.add_notify_handler(lambda notify: on_notify(notify.payload))
+            await connection.execute(b"LISTEN outbox")
         on_ready(arrives)
         ends_s = time.monotonic() + max_age_s
         while (left_s := ends_s - time.monotonic()) > 0:
@@ -106,12 +117,36 @@ async def send_probe(producers_dsn: Dsn, connect_timeout_s: float) -> None:
         await other.execute(SQL["notify_probe"])
 
 
-async def _probe(connection: Connection, send: SendProbe) -> bool:
-    await connection.execute(b"LISTEN outbox_probe")
-    # The NOTIFY is sent from another connection. A session's own NOTIFY would prove nothing, because it comes back
-    # with the reply even through a pooler.
-    await send()
-    # The generator holds the connection until it ends, so no statement may run inside the loop.
-    heard = [notify async for notify in connection.notifies(timeout=_PROBE_TIMEOUT_S, stop_after=1)]
-    await connection.execute(b"UNLISTEN outbox_probe")
-    return bool(heard)
+async def _probe(connection: Connection, send: SendProbe) -> tuple[bool, bool]:
+    """Returns whether the probe's NOTIFY arrives, and whether the session is known to be the connection's own."""
+    pid = await _pid_after(connection, "listen_probe")
+    is_direct = pid == connection.info.backend_pid
+    try:
+        # The NOTIFY is sent from another connection. A session's own NOTIFY would prove nothing, because it comes back
+        # with the reply even through a pooler.
+        await send()
+        # The generator holds the connection until it ends, so no statement may run inside the loop.
+        heard = [notify async for notify in connection.notifies(timeout=_PROBE_TIMEOUT_S, stop_after=1)]
+    except BaseException:
+        # A direct session ends with the connection.
+        if not is_direct:
+            with contextlib.suppress(*LOST):
+                async with asyncio.timeout(_PROBE_TIMEOUT_S):
+                    await _unlisten(connection, pid)
+        raise
+    await _unlisten(connection, pid)
+    return bool(heard), bool(heard) or is_direct
+
+
+async def _unlisten(connection: Connection, pid: int) -> None:
+    """Undoes the probe's LISTEN in the session `pid`. A pooler that `is_shared` has missed may lend others first."""
+    for _ in range(_UNLISTEN_TRIES):
+        if await _pid_after(connection, "unlisten_probe") == pid:
+            return
+
+
+async def _pid_after(connection: Connection, statement: str) -> int:
+    cursor = await connection.execute(SQL[statement])
+    cursor.nextset()
+    [(pid,)] = await cursor.fetchall()
+    return int(pid)

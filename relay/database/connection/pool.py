@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
-from functools import partial
 from typing import Self
 
 import psycopg
@@ -17,6 +16,7 @@ from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import ERRORS, PRIVILEGE_MISSING, STANDBY, note_login, raise_if_cancelled
 from relay.database.connection.lender import Lender
 from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.connection.sharing import may_prepare
 from relay.database.connection.supply import Supply
 from relay.database.row import Row
 from relay.database.statements import SQL, Parameters
@@ -97,7 +97,12 @@ class Database:
         statement_timeout_s: float = 30.0,
         on_warning: Callable[[str], None] | None = None,
     ) -> None:
+        self._dsn = dsn
         self._login = Login(dsn)
+        self._prepares = prepared_statements
+        # Whether the pooler in front of the server has been examined; see `may_prepare`.
+        self._knows_pooler = False
+        self._connect_timeout_s = connect_timeout_s
         self._statement_timeout_s = statement_timeout_s
         self._transaction_timeout_s = statement_timeout_s + _REPLY_MARGIN_S
         self._pool = Supply(
@@ -108,7 +113,7 @@ class Database:
             timeout=connect_timeout_s,
             reconnect_timeout=connect_timeout_s,
             max_age_s=connection_max_age_s,
-            configure=partial(_configure, prepare=prepared_statements),
+            configure=_configure,
             name=name,
             options={
                 "on_warning": on_warning,
@@ -244,10 +249,16 @@ class Database:
         return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
 
     async def _begin_session(self, connection: Connection) -> None:
-        """Finds out whether the connection is direct. If it is, its session gets the relay's settings."""
+        """Finds out whether the connection is direct, and may prepare statements. A direct one gets the settings."""
         [[(pid, is_standby)]] = await connection.exchange.run([(SQL["session"], {})])
-        # A pooler sends a process id of its own. A standby refuses BEGIN READ WRITE, but not every statement.
-        direct = pid == connection.info.backend_pid and not is_standby
+        # A pooler sends a process id of its own.
+        is_proxied = pid != connection.info.backend_pid
+        if is_proxied and self._prepares and not self._knows_pooler:
+            self._prepares = await may_prepare(connection, self._dsn, self._connect_timeout_s)
+            self._knows_pooler = True
+        connection.exchange = Exchange(connection, prepare=self._prepares)
+        # A standby refuses BEGIN READ WRITE, but not every statement.
+        direct = not (is_proxied or is_standby)
         if direct:
             await connection.exchange.run([self._settings(local=False)])
         connection.direct = direct
@@ -268,6 +279,6 @@ class Transaction:
         return rows
 
 
-async def _configure(connection: Connection, *, prepare: bool) -> None:
+async def _configure(connection: Connection) -> None:
     """Prepares a new connection without a query: the pool has no timeout for it."""
-    connection.exchange = Exchange(connection, prepare=prepare)
+    connection.exchange = Exchange(connection)

@@ -5,9 +5,10 @@ import functools
 import random
 from collections.abc import Awaitable, Callable
 
-from psycopg import AsyncConnection, errors
+from psycopg import errors
 
 from relay.database.schema.migration import Migration
+from relay.database.schema.migrator import Migrator
 from relay.database.schema.roles import without_roles
 from relay.database.schema.upgrade import (
     CREATE_TABLE,
@@ -30,17 +31,20 @@ _SHOWN = 20
 
 
 async def apply_all(
-    worker: AsyncConnection, missing: list[Migration], tell: Callable[[str], None], *, one_login: bool
+    worker: Migrator, missing: list[Migration], tell: Callable[[str], None], *, one_login: bool
 ) -> None:
-    await worker.execute(CREATE_TABLE)
+    """Runs the migrations as the owner of the outbox, so that new objects get that role and its default privileges."""
+    [(owner,)] = await worker.fetch("name_owner")
+    async with worker.transaction(role=owner) as connection:
+        await connection.execute(CREATE_TABLE)
     for migration in missing:
         files = with_correction(migration, missing)
-        await retried(migration.name, functools.partial(_apply, worker, files, tell, one_login=one_login))
+        await retried(migration.name, functools.partial(_apply, worker, owner, files, tell, one_login=one_login))
     tell(f"applied {', '.join(m.name for m in missing)}")
 
 
 async def _apply(
-    connection: AsyncConnection, files: list[Migration], tell: Callable[[str], None], *, one_login: bool
+    worker: Migrator, owner: str, files: list[Migration], tell: Callable[[str], None], *, one_login: bool
 ) -> None:
     """Runs `files[0]` and records it as applied. The other files run in the same transaction, and are not recorded.
 
@@ -50,9 +54,9 @@ async def _apply(
     texts = [without_roles(each.sql) if one_login else each.sql for each in files]
     try:
         if migration.name == NEEDS_FINITE_TIMES:
-            await _make_times_finite(connection, tell)
+            await _make_times_finite(worker, owner, tell)
         if migration.transactional:
-            async with connection.transaction():
+            async with worker.transaction(role=owner) as connection:
                 # Recorded first: the primary key stops a second process even if the advisory lock was lost.
                 await connection.execute(record(migration))
                 # In one message, so that the time for which tables are locked includes only one more round trip.
@@ -60,14 +64,13 @@ async def _apply(
                 await connection.execute(b";\n".join(statements))
         else:
             # Such a file can be run again: it drops a half-built index before it builds one.
-            for statement in texts[0].split(b";\n"):
-                if not _is_only_comment(statement):
-                    await connection.execute(statement)
-            await connection.execute(record(migration))
+            await worker.run_one_by_one(texts[0], role=owner)
+            async with worker.transaction(role=owner) as connection:
+                await connection.execute(record(migration))
     except _LOCKED:
         raise
     except errors.Error as error:
-        if connection.broken:
+        if worker.connection.broken:
             raise DatabaseUnavailableError(f"the connection was lost during {migration.name}: {error}") from error
         raise SchemaError(f"{migration.name}: {_cause(error)}") from error
 
@@ -94,12 +97,9 @@ def _cause(error: errors.Error) -> str:
     return (error.diag.message_primary or str(error)).strip()
 
 
-async def _make_times_finite(connection: AsyncConnection, tell: Callable[[str], None]) -> None:
-    ids = [str(job_id) async for (job_id,) in await connection.execute(SQL["finite_times"])]
+async def _make_times_finite(worker: Migrator, owner: str, tell: Callable[[str], None]) -> None:
+    async with worker.transaction(role=owner) as connection:
+        ids = [str(job_id) async for (job_id,) in await connection.execute(SQL["finite_times"])]
     if ids:
         shown = ", ".join(ids[:_SHOWN]) + (", …" if ids[_SHOWN:] else "")
         tell(f"replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in {counted(len(ids), 'job')}: {shown}")
-
-
-def _is_only_comment(statement: bytes) -> bool:
-    return all(not line.strip() or line.lstrip().startswith(b"--") for line in statement.splitlines())

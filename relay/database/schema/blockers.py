@@ -3,13 +3,12 @@
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from datetime import datetime
 
 import psycopg
-from psycopg import AsyncConnection
 
-from relay.database.statements import SQL
+from relay.database.schema.migrator import Migrator
 from relay.text.escaping import escaped
 from relay.text.times import instant
 
@@ -18,20 +17,18 @@ _POLL_S = 0.1
 # A transaction that is in the way for a shorter time is ordinary work.
 _REPORTED_AFTER_S = 1.0
 
+_Connect = Callable[[], contextlib.AbstractAsyncContextManager[Migrator]]
+
 
 @contextlib.asynccontextmanager
 async def blockers_reported(
-    tell: Callable[[str], None],
-    connect: Callable[[], Awaitable[AsyncConnection]],
-    *,
-    pid: int,
-    ours: Sequence[int],
+    tell: Callable[[str], None], connect: _Connect, *, worker: Migrator, guard: Migrator
 ) -> AsyncIterator[None]:
-    """Calls `tell` once for each transaction that keeps blocking the session `pid`, or that has the migration lock.
+    """Calls `tell` once for each transaction that keeps blocking `worker`, or that has the migration lock.
 
-    The sessions in `ours` belong to this migration, and are not reported.
+    `guard` takes that lock for this migration, and is not reported.
     """
-    watching = asyncio.create_task(_watch(tell, connect, {"pid": pid, "ours": list(ours)}))
+    watching = asyncio.create_task(_watch(tell, connect, worker, guard))
     try:
         yield
     finally:
@@ -40,17 +37,16 @@ async def blockers_reported(
             await watching
 
 
-async def _watch(
-    tell: Callable[[str], None], connect: Callable[[], Awaitable[AsyncConnection]], parameters: dict[str, object]
-) -> None:
+async def _watch(tell: Callable[[str], None], connect: _Connect, worker: Migrator, guard: Migrator) -> None:
     first_seen_s: dict[str, float] = {}
     reported: set[str] = set()
     await asyncio.sleep(_REPORTED_AFTER_S)
     # On a connection of its own: CREATE INDEX CONCURRENTLY waits for every transaction with an older snapshot.
-    async with await connect() as connection:
+    async with connect() as watcher:
         while True:
-            cursor = await connection.execute(SQL["blockers"], parameters)
-            blockers = [_describe(*row) async for row in cursor]
+            # Behind a pooler, each transaction may have another process.
+            pids = {"pid": worker.pid, "ours": [each.pid for each in (worker, guard) if each.pid]}
+            blockers = [_describe(*row) for row in await watcher.fetch("blockers", pids)]
             now_s = time.monotonic()
             lasting = [each for each in blockers if now_s - first_seen_s.setdefault(each, now_s) >= _REPORTED_AFTER_S]
             if not reported.issuperset(lasting):

@@ -1,9 +1,9 @@
 """Keeps a migration on one node of Citus, and refuses a schema that Citus has distributed."""
 
-from psycopg import AsyncConnection, errors, sql
+from psycopg import errors, sql
 
+from relay.database.schema.migrator import Migrator
 from relay.database.schema.preflight import Preflight
-from relay.database.statements import SQL
 from relay.errors import SchemaError
 from relay.rules.diagnosis.citus import COORDINATOR
 
@@ -13,8 +13,8 @@ DISTRIBUTED = (
 )
 _COPIES = (
     "schema outbox has the relay's functions but none of its tables, as on a worker to which Citus copied those of the "
-    "coordinator: on this node, run SET citus.enable_ddl_propagation = off; ALTER SCHEMA outbox RENAME TO "
-    "outbox_copies; then `relay migrate` again"
+    "coordinator: on this node, run BEGIN; SET LOCAL citus.enable_ddl_propagation = off; ALTER SCHEMA outbox RENAME "
+    "TO outbox_copies; COMMIT; then `relay migrate` again"
 )
 _ROLE_TRIES = 20
 
@@ -27,25 +27,26 @@ def refuse_citus(found: Preflight) -> None:
         raise SchemaError(_COPIES)
 
 
-async def confine_to_node(connection: AsyncConnection, roles: list[str]) -> None:
-    """Creates the missing `roles`, and makes the session's later statements change only its own node of Citus.
+async def confine_to_node(worker: Migrator, roles: list[str]) -> None:
+    """Creates the missing `roles`, and makes the migration's later statements change only its own node of Citus.
 
     The coordinator creates the roles on every node. Otherwise CREATE ROLE … IN ROLE outbox_producer, which Citus
     repeats on each worker, would fail on those without an outbox. A worker cannot leave its roles to the migration,
     which may not see one that the coordinator commits meanwhile.
     """
-    [(group, *_)] = await (await connection.execute(SQL["citus_self"])).fetchall()
+    [(group, *_)] = await worker.fetch("citus_self")
     if group == COORDINATOR:
-        await _create_roles(connection, roles)
-    await connection.execute(SQL["citus_local_settings"])
-    await _create_roles(connection, roles)
+        await _create_roles(worker, roles)
+    worker.confine_to_node()
+    await _create_roles(worker, roles)
 
 
-async def _create_roles(connection: AsyncConnection, roles: list[str]) -> None:
+async def _create_roles(worker: Migrator, roles: list[str]) -> None:
     for tries_left in reversed(range(_ROLE_TRIES)):
         try:
-            for (role,) in await (await connection.execute(SQL["missing_roles"], {"roles": roles})).fetchall():
-                await connection.execute(sql.SQL("CREATE ROLE {} NOLOGIN").format(sql.Identifier(role)))
+            for (role,) in await worker.fetch("missing_roles", {"roles": roles}):
+                async with worker.transaction() as connection:
+                    await connection.execute(sql.SQL("CREATE ROLE {} NOLOGIN").format(sql.Identifier(role)))
         except (errors.UniqueViolation, errors.DuplicateObject):
             # Another node is being migrated at this moment. Citus accepts a role that already exists on a worker.
             if not tries_left:

@@ -8,8 +8,9 @@ from collections.abc import Callable
 
 from psycopg import AsyncConnection, errors
 
+from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
 from relay.database.statements import SQL
-from relay.errors import SchemaError
+from relay.errors import DatabaseUnavailableError, SchemaError
 
 _INDEXES = ("job_tenant", "job_endpoint_due")
 
@@ -20,22 +21,42 @@ async def missing_indexes(connection: AsyncConnection) -> list[str]:
     return [name for name in _INDEXES if name not in valid]
 
 
-async def set_up_endpoints(connection: AsyncConnection, tell: Callable[[str], None], *, one_login: bool) -> bool:
+async def build_limits(worker: Migrator) -> list[str]:
+    """Returns the settings that could end the build of a missing index, and that a shared session must keep."""
+    async with worker.transaction() as connection:
+        if not await missing_indexes(connection):
+            return []
+    limits = [name async for (name,) in await worker.connection.execute(SQL["build_limits"])]
+    return [] if not limits or await worker.take_session() else limits
+
+
+async def set_up_endpoints(worker: Migrator, tell: Callable[[str], None], *, one_login: bool) -> bool:
     """Builds the missing indexes without stopping anybody, and grants the role. Returns whether it built any."""
-    missing = await missing_indexes(connection)
-    try:
-        for name in missing:
-            tell(f"building the index {name} for endpoints")
-            for statement in SQL[f"index_{name}"].split(b";\n"):
-                await connection.execute(statement)
-    except errors.InsufficientPrivilege as error:
-        raise SchemaError("only the owner of outbox.job can build the indexes for endpoints; migrate as it") from error
+    async with worker.transaction() as connection:
+        missing = await missing_indexes(connection)
+    for name in missing:
+        tell(f"building the index {name} for endpoints")
+        await _build(worker, name)
     try:
         if not one_login:
-            await connection.execute(SQL["endpoint_role"])
+            await worker.fetch("endpoint_role")
     except errors.InsufficientPrivilege:
         tell(
             "this user may not create the role outbox_endpoints, which applications need only for the SQL functions; "
             "let an administrator run CREATE ROLE outbox_endpoints NOLOGIN, and migrate again"
         )
     return bool(missing)
+
+
+async def _build(worker: Migrator, name: str) -> None:
+    try:
+        await worker.run_one_by_one(SQL[f"index_{name}"], patient=True)
+    except errors.InsufficientPrivilege as error:
+        raise SchemaError("only the owner of outbox.job can build the indexes for endpoints; migrate as it") from error
+    except (errors.LockNotAvailable, errors.QueryCanceled, errors.ReadOnlySqlTransaction) as error:
+        if worker.owns_session:
+            raise
+        raise DatabaseUnavailableError(
+            f"the index {name} was not built ({error.diag.message_primary}), and the settings of a pooler's session "
+            f"cannot be changed for it: {DIRECT_ADDRESS}"
+        ) from error

@@ -1,9 +1,10 @@
 """Applies this version's migrations: plain SQL files, forward only, one process at a time."""
 
 import asyncio
+import contextlib
 import functools
 import random
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 
 import psycopg
 from psycopg import AsyncConnection, errors
@@ -14,13 +15,15 @@ from relay.database.connection.login import Connection, Login
 from relay.database.connection.lookalikes import refuse_lookalike
 from relay.database.connection.pool import server_name
 from relay.database.connection.probe import IF_STARTING
+from relay.database.connection.sharing import is_direct, is_shared
 from relay.database.schema.apply import LOCK_TIMEOUT_S, apply_all, retried
 from relay.database.schema.blockers import blockers_reported
 from relay.database.schema.citus import confine_to_node, refuse_citus
 from relay.database.schema.collisions import refuse_collisions
-from relay.database.schema.endpoint_setup import missing_indexes, set_up_endpoints
+from relay.database.schema.endpoint_setup import build_limits, missing_indexes, set_up_endpoints
 from relay.database.schema.migration import Comparison, Migration, judge, migrations
-from relay.database.schema.ownership import as_owner, repair_ownership
+from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
+from relay.database.schema.ownership import repair_ownership
 from relay.database.schema.preflight import HIDDEN, Preflight, preflight, refuse_database, refuse_user
 from relay.database.schema.restore import adopt, grant_to_roles, restore_grants, restore_trigger_mode
 from relay.database.schema.roles import FOUND_ROLES, ONE_LOGIN, goes_without_roles, name_direct_grants
@@ -53,39 +56,36 @@ async def migrate(
     an advisory lock. The others poll for that lock instead of waiting for it in a statement: a waiting statement has a
     snapshot, and CREATE INDEX CONCURRENTLY waits for every snapshot.
 
-    Raises DatabaseUnavailableError if the user lacks a privilege. Raises SchemaError if the schema is too new, changed
-    or distributed, if a name is taken, if the server is not PostgreSQL, or if a table stays locked. Only the last can
-    happen after it has begun to change the schema.
+    Raises DatabaseUnavailableError if the user lacks a privilege, or if a step cannot be taken through a pooler. Raises
+    SchemaError if the schema is too new, changed or distributed, if a name is taken, if the server is not PostgreSQL,
+    or if a table stays locked. Only the last can happen after it has begun to change the schema.
     """
     wanted = migrations() if wanted is None else wanted
     connect = functools.partial(_connect, dsn, connect_timeout_s)
-    async with await connect() as guard, await connect() as worker:
-        guard_pid, worker_pid = await _pid(guard), await _pid(worker)
-        async with blockers_reported(tell, connect, pid=worker_pid, ours=(guard_pid, worker_pid)):
-            while True:
-                # A new transaction for each try, since CREATE INDEX CONCURRENTLY waits for every older one.
-                async with guard.transaction():
-                    [(is_locked,)] = await (await guard.execute(SQL["migration_lock"])).fetchall()
-                    if is_locked:
-                        return await _upgrade(worker, wanted, tell, endpoints=endpoints, roles=roles)
-                await asyncio.sleep(random.uniform(0.05, 0.15))
-
-
-async def _pid(connection: AsyncConnection) -> int:
-    """Asks the server for the session's process id. Proxies such as Neon's and Supavisor give libpq a made-up one."""
-    [(pid, _)] = await (await connection.execute(SQL["session"])).fetchall()
-    return int(pid)
+    async with (
+        connect() as guard,
+        connect() as worker,
+        blockers_reported(tell, connect, worker=worker, guard=guard),
+    ):
+        while True:
+            # A new transaction for each try, since CREATE INDEX CONCURRENTLY waits for every older one.
+            async with guard.transaction() as connection:
+                [(is_locked,)] = await (await connection.execute(SQL["migration_lock"])).fetchall()
+                if is_locked:
+                    return await _upgrade(worker, wanted, tell, endpoints=endpoints, roles=roles)
+            await asyncio.sleep(random.uniform(0.05, 0.15))
 
 
 async def _upgrade(
-    worker: AsyncConnection,
+    worker: Migrator,
     wanted: tuple[Migration, ...],
     tell: Callable[[str], None],
     *,
     endpoints: bool,
     roles: bool | None,
 ) -> list[str]:
-    found = await preflight(worker)
+    async with worker.transaction() as connection:
+        found = await preflight(connection)
     refuse_citus(found)
     refuse_database(found)
     applied = await _applied(worker, found, wanted)
@@ -94,10 +94,12 @@ async def _upgrade(
     one_login = goes_without_roles(found, roles=roles)
     if missing or one_login != found.one_login:
         refuse_user(found)
-    if missing and not is_unrecorded:
-        await refuse_collisions(worker, missing)
-    if missing and applied and not one_login:
-        await name_direct_grants(worker, max(applied), tell)
+    async with worker.transaction() as connection:
+        if missing and not is_unrecorded:
+            await refuse_collisions(connection, missing)
+        if missing and applied and not one_login:
+            await name_direct_grants(connection, max(applied), tell)
+    await _refuse_shared_session(worker, found, [] if is_unrecorded else missing, endpoints=endpoints)
 
     changes: list[str] = []
 
@@ -112,8 +114,7 @@ async def _upgrade(
     if is_unrecorded:
         await adopt(worker, missing, said)
     elif missing:
-        async with as_owner(worker):
-            await apply_all(worker, missing, said, one_login=one_login)
+        await apply_all(worker, missing, said, one_login=one_login)
     await _repair(worker, said, add_roles=one_login and bool(roles))
     built = endpoints and await set_up_endpoints(worker, tell, one_login=one_login and not roles)
     if not (changes or built):
@@ -121,24 +122,41 @@ async def _upgrade(
     return [m.name for m in missing]
 
 
-async def _create_schema(
-    worker: AsyncConnection, found: Preflight, tell: Callable[[str], None], *, one_login: bool
+async def _refuse_shared_session(
+    worker: Migrator, found: Preflight, missing: list[Migration], *, endpoints: bool
 ) -> None:
+    """Takes the session if a step needs settings outside of a transaction, or raises DatabaseUnavailableError."""
+    if (apart := [m.name for m in missing if not m.transactional]) and not await worker.take_session():
+        need = f"{apart[0]} needs settings outside of a transaction"
+    # A first installation is not refused: its table is empty, so a build hardly ever meets a timeout.
+    elif endpoints and (limits := await build_limits(worker)) and found.tables:
+        need = f"the indexes for endpoints must be built without {' and '.join(limits)}"
+    else:
+        return
+    raise DatabaseUnavailableError(
+        f"nothing was changed: {need}, but a pooler may lend this session to other clients; {DIRECT_ADDRESS}"
+    )
+
+
+async def _create_schema(worker: Migrator, found: Preflight, tell: Callable[[str], None], *, one_login: bool) -> None:
     # CREATE SCHEMA IF NOT EXISTS needs the privilege to create one even if it exists.
     if found.owner is None:
-        await worker.execute(CREATE_SCHEMA)
+        async with worker.transaction() as connection:
+            await connection.execute(CREATE_SCHEMA)
     if one_login and not found.one_login:
-        async with as_owner(worker):
-            await worker.execute(SQL["one_login"])
+        [(owner,)] = await worker.fetch("name_owner")
+        async with worker.transaction(role=owner) as connection:
+            await connection.execute(SQL["one_login"])
         tell(ONE_LOGIN)
 
 
-async def _repair(worker: AsyncConnection, tell: Callable[[str], None], *, add_roles: bool) -> None:
+async def _repair(worker: Migrator, tell: Callable[[str], None], *, add_roles: bool) -> None:
     """Repairs the owners, grants and trigger mode that a restore can have lost.
 
     It leaves another version's schema alone, because its objects and grants are not known.
     """
-    comparison, applied = await _compare(worker, migrations())
+    async with worker.transaction() as connection:
+        comparison, applied = await _compare(connection, migrations())
     if comparison.verdict != "same":
         return
     await retried("the owners", lambda: repair_ownership(worker, max(applied), tell))
@@ -149,7 +167,7 @@ async def _repair(worker: AsyncConnection, tell: Callable[[str], None], *, add_r
 
 
 async def _prepare_roles(
-    worker: AsyncConnection, found: Preflight, tell: Callable[[str], None], *, wanted: bool, endpoints: bool
+    worker: Migrator, found: Preflight, tell: Callable[[str], None], *, wanted: bool, endpoints: bool
 ) -> None:
     """Creates the missing roles, which a database that was restored to another server may lack too.
 
@@ -159,18 +177,19 @@ async def _prepare_roles(
         more = ["outbox_endpoints"] if endpoints and found.may_create_roles else []
         await confine_to_node(worker, [*found.missing_roles, *more] if wanted else [])
     elif wanted and found.missing_roles:
-        await worker.execute(SQL["create_roles"])
+        await worker.fetch("create_roles")
         if found.has_migrations:
             tell(f"created the roles {', '.join(found.missing_roles)}")
     elif wanted and not (found.has_migrations or found.may_create_roles):
         tell(FOUND_ROLES)
 
 
-async def _applied(worker: AsyncConnection, found: Preflight, wanted: tuple[Migration, ...]) -> set[int]:
+async def _applied(worker: Migrator, found: Preflight, wanted: tuple[Migration, ...]) -> set[int]:
     if not found.has_migrations:
         return set()
     try:
-        comparison, applied = await _compare(worker, wanted)
+        async with worker.transaction() as connection:
+            comparison, applied = await _compare(connection, wanted)
     except errors.InsufficientPrivilege:
         refuse_user(found)
         raise
@@ -239,7 +258,7 @@ async def _compare(connection: AsyncConnection, wanted: tuple[Migration, ...]) -
     return judge(rows, wanted), {version for version, *_ in rows}
 
 
-async def _open(dsn: str, connect_timeout_s: float) -> AsyncConnection:
+async def _open(dsn: str, connect_timeout_s: float) -> Connection:
     try:
         server = server_name(dsn)
     except psycopg.ProgrammingError:
@@ -269,13 +288,15 @@ def _unopened(server: str, error: Exception) -> DatabaseUnavailableError:
     return DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}{remedy}")
 
 
-async def _connect(dsn: str, connect_timeout_s: float) -> AsyncConnection:
-    connection = await _open(dsn, connect_timeout_s)
-    try:
-        await connection.execute(SQL["migrate_settings"], {"lock_timeout": f"{LOCK_TIMEOUT_S}s"})
-    except BaseException as error:
-        await connection.close()
-        if isinstance(error, psycopg.OperationalError | psycopg.ProgrammingError):
+@contextlib.asynccontextmanager
+async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[Migrator]:
+    async with await _open(dsn, connect_timeout_s) as connection:
+        migrator = Migrator(connection, LOCK_TIMEOUT_S, lambda: is_shared(connection, dsn, connect_timeout_s))
+        try:
+            # The role's timeouts could end a session between two transactions. Where process ids are made up, the
+            # session is taken only for a step that needs it, because sharing can be seen but not be ruled out.
+            if await is_direct(connection):
+                await migrator.take_session()
+        except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
             raise DatabaseUnavailableError(f"the database cannot be reached: {error}".strip()) from error
-        raise
-    return connection
+        yield migrator

@@ -1,10 +1,10 @@
 """Keeps the relay's objects with the owner of the outbox, whichever login migrates it."""
 
-import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 
-from psycopg import AsyncConnection, errors, sql
+from psycopg import errors
 
+from relay.database.schema.migrator import Migrator
 from relay.database.schema.objects import owned_names
 from relay.database.schema.upgrade import table_locks
 from relay.database.statements import SQL
@@ -13,27 +13,12 @@ from relay.text.counts import counted
 from relay.text.escaping import escaped
 
 
-@contextlib.asynccontextmanager
-async def as_owner(connection: AsyncConnection) -> AsyncIterator[None]:
-    """Lets the session act as the owner, so that new objects get that role and its default privileges."""
-    [(owner,)] = await (await connection.execute(SQL["name_owner"])).fetchall()
-    role = sql.Identifier(owner)
-    try:
-        await connection.execute(sql.SQL("SET ROLE {}").format(role))
-    except errors.InsufficientPrivilege as error:
-        raise DatabaseUnavailableError(
-            f"this user may not act as the owner of the outbox: run `relay migrate` as {role.as_string()}"
-        ) from error
-    yield
-    await connection.execute(b"RESET ROLE")
-
-
-async def repair_ownership(connection: AsyncConnection, version: int, tell: Callable[[str], None]) -> None:
+async def repair_ownership(worker: Migrator, version: int, tell: Callable[[str], None]) -> None:
     """Reassigns the objects that exist after this migration.
 
     Raises DatabaseUnavailableError with the statements, if this user may not run them.
     """
-    async with connection.transaction():
+    async with worker.transaction() as connection:
         await connection.execute(SQL["name_objects"], {"objects": owned_names(version)})
         await connection.execute(SQL["name_owner"])
         rows = await (await connection.execute(SQL["misowned"])).fetchall()

@@ -6,6 +6,7 @@ from psycopg import AsyncConnection
 
 from relay.database.schema.diff import Difference, differences
 from relay.database.schema.migration import Migration, known_migrations
+from relay.database.schema.migrator import Migrator
 from relay.database.schema.objects import Object, objects_at, owned_names
 from relay.database.schema.preflight import preflight, refuse_user
 from relay.database.schema.roles import without_roles
@@ -14,39 +15,39 @@ from relay.database.statements import SQL
 from relay.errors import SchemaError
 
 
-async def adopt(connection: AsyncConnection, missing: Sequence[Migration], tell: Callable[[str], None]) -> None:
+async def adopt(worker: Migrator, missing: Sequence[Migration], tell: Callable[[str], None]) -> None:
     """Records the missing migrations as applied, if schema outbox matches them. Grants may differ.
 
     Raises SchemaError if anything else differs.
     """
-    found = [each.sentence for each in await _differences(connection) if each.kind != "grant" and each.wanted]
+    found = [each.sentence for each in await _differences(worker) if each.kind != "grant" and each.wanted]
     if found:
         more = f", and {len(found) - 1} more" if found[1:] else ""
         raise SchemaError(
             f"outbox.migration has no rows, and schema outbox differs from what this version's migrations build: "
             f"{found[0]}{more}; restore the rows of outbox.migration from the backup"
         )
-    async with connection.transaction():
+    async with worker.transaction() as connection:
         for migration in missing:
             await connection.execute(record(migration))
     tell(f"recorded {', '.join(m.name for m in missing)}: schema outbox matches them")
 
 
-async def restore_grants(connection: AsyncConnection, tell: Callable[[str], None]) -> None:
+async def restore_grants(worker: Migrator, tell: Callable[[str], None]) -> None:
     """Creates the missing grants of this version's schema."""
-    if not any(_is_missing_grant(each) for each in await _differences(connection)):
+    if not any(_is_missing_grant(each) for each in await _differences(worker)):
         return
-    found = await preflight(connection)
-    refuse_user(found)
-    async with connection.transaction():
+    async with worker.transaction() as connection:
+        found = await preflight(connection)
+        refuse_user(found)
         await _grant(connection, one_login=found.one_login)
     tell("restored the grants of schema outbox")
 
 
-async def grant_to_roles(connection: AsyncConnection, tell: Callable[[str], None]) -> None:
+async def grant_to_roles(worker: Migrator, tell: Callable[[str], None]) -> None:
     """Makes an installation with one login an ordinary one. It has this version's schema, and the roles exist."""
-    refuse_user(await preflight(connection))
-    async with connection.transaction():
+    async with worker.transaction() as connection:
+        refuse_user(await preflight(connection))
         await connection.execute(b"DROP TABLE outbox.one_login")
         await _grant(connection, one_login=False)
     tell("granted outbox_producer, outbox_relay and outbox_reader their privileges")
@@ -58,19 +59,19 @@ async def _grant(connection: AsyncConnection, *, one_login: bool) -> None:
     await connection.execute(SQL["forwarder_grants"])
 
 
-async def restore_trigger_mode(connection: AsyncConnection, tell: Callable[[str], None]) -> None:
+async def restore_trigger_mode(worker: Migrator, tell: Callable[[str], None]) -> None:
     """Repairs what `pg_restore --disable-triggers` leaves behind."""
-    found = await preflight(connection)
-    if not found.lost_trigger_mode:
-        return
-    refuse_user(found)
-    async with connection.transaction():
+    async with worker.transaction() as connection:
+        found = await preflight(connection)
+        if not found.lost_trigger_mode:
+            return
+        refuse_user(found)
         await connection.execute(b";\n".join([*table_locks({"job"}, set()), SQL["replica_trigger"]]))
     tell("restored the mode of the trigger job_route_loaded")
 
 
-async def _differences(connection: AsyncConnection) -> list[Difference]:
-    return differences(await (await connection.execute(SQL["catalog"])).fetchall())
+async def _differences(worker: Migrator) -> list[Difference]:
+    return differences(await worker.fetch("catalog"))
 
 
 def _is_missing_grant(difference: Difference) -> bool:

@@ -1,0 +1,68 @@
+"""Finds out what stands between a connection and the server, and leaves nothing on a session while it does so."""
+
+import asyncio
+
+from psycopg import sql
+
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.faults import ERRORS, raise_if_cancelled
+from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.statements import SQL
+
+# A pooler that lends its sessions in a fixed order is found in the first round. One that draws from two at random
+# passes a round once in eight times.
+_ROUNDS = 5
+
+
+async def _session_pid(connection: Connection) -> int:
+    """Asks the server for the session's process id. Proxies such as Neon's and Supavisor give libpq a made-up one."""
+    [(pid, _)] = await (await connection.execute(SQL["session"])).fetchall()
+    return int(pid)
+
+
+async def is_direct(connection: Connection) -> bool:
+    """Whether the server itself has answered the login, perhaps through a TCP proxy. The session is then not shared."""
+    return await _session_pid(connection) == connection.info.backend_pid
+
+
+async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool | None:
+    """Whether a pooler lends the connection's session to other clients between its transactions.
+
+    A pooler in session mode makes up process ids too. So this looks for what only sharing explains: the session
+    changes, or a second connection to `dsn` gets it. Returns None if that one fails, or is silent for `timeout_s`.
+    """
+    pid = await _session_pid(connection)
+    if pid == connection.info.backend_pid:
+        return False
+    try:
+        async with (
+            asyncio.timeout(timeout_s),
+            await Connection.connect(
+                login=Login(dsn), autocommit=True, application_name="relay probe", prepare_threshold=None
+            ) as other,
+        ):
+            for _ in range(_ROUNDS):
+                own = {await _session_pid(connection), await _session_pid(connection)}
+                if own != {pid} or await _session_pid(other) == pid:
+                    return True
+    except ERRORS:
+        raise_if_cancelled()
+        if connection.closed:
+            raise
+        return None
+    return False
+
+
+async def may_prepare(connection: Connection, dsn: Dsn, timeout_s: float) -> bool:
+    """Whether the connection's prepared statements stay its own: the pooler manages them, or shares no session."""
+    try:
+        await connection.execute(b"BEGIN")
+        [unmanaged] = await Exchange(connection, prepare=True).run([(SQL["own_prepared"], {})])
+        for (name,) in unmanaged:
+            await connection.execute(sql.SQL("DEALLOCATE {}").format(sql.Identifier(name)))
+        await connection.execute(b"COMMIT")
+    except BaseException:
+        # A prepared statement outlasts a ROLLBACK, but a pooler discards a session that is left within a transaction.
+        await connection.close()
+        raise
+    return not unmanaged or await is_shared(connection, dsn, timeout_s) is False
