@@ -1,16 +1,35 @@
 """Runs Debian's pgbouncer in front of a test's database, by default in transaction mode."""
 
+import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 import psycopg
 
+from relay.database.schema.upgrade import script
+from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support.ports import free_port
 
 PROGRAM = Path("/usr/sbin/pgbouncer")
+#: For `further`: two server connections, which take turns, so that a client's next transaction gets the other one.
+TWO_SESSIONS = "default_pool_size = 2\nserver_round_robin = 1\n"
+
+_STATE = """
+    SELECT 'setting ' || name || ' = ' || setting FROM pg_settings
+     WHERE source = 'session' AND setting <> reset_val AND name <> 'application_name'
+    UNION ALL SELECT 'setting ' || name FROM unnest(%s::text[]) AS name WHERE current_setting(name, true) <> ''
+    UNION ALL SELECT 'role ' || current_setting('role') WHERE current_setting('role') <> 'none'
+    UNION ALL SELECT 'advisory lock ' || objid FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()
+    UNION ALL SELECT 'temporary ' || pg_describe_object(classid, objid, 0) FROM pg_depend
+     WHERE refclassid = 'pg_namespace'::regclass AND refobjid = pg_my_temp_schema()
+    UNION ALL SELECT 'channel ' || pg_listening_channels()
+    UNION ALL SELECT 'prepared statement ' || name FROM pg_prepared_statements
+    UNION ALL SELECT 'cursor ' || name FROM pg_cursors WHERE is_holdable
+"""
 
 
 @contextmanager
@@ -47,6 +66,24 @@ def pgbouncer(
         server.terminate()
         server.wait()
         sandbox.forget(server)
+
+
+async def left_behind(dsn: str) -> list[list[str]]:
+    """Returns what a new session would not have, for each of the two behind a pooler with TWO_SESSIONS."""
+    async with (
+        await psycopg.AsyncConnection.connect(dsn) as one,
+        await psycopg.AsyncConnection.connect(dsn) as other,
+    ):
+        # The first transaction stays open, so the second gets the other session.
+        cursors = [await client.execute(_STATE, [_own_settings()]) for client in (one, other)]
+        return sorted([[each for (each,) in await cursor.fetchall()] for cursor in cursors])
+
+
+@cache
+def _own_settings() -> list[str]:
+    """pg_settings lacks the settings that the relay makes up, and those of an extension that is not loaded."""
+    text = script() + b"".join(SQL.values()).decode()
+    return sorted(set(re.findall(r"(?:set_config\('|current_setting\('|SET LOCAL )(\w+\.\w+)", text)))
 
 
 def _wait_until_ready(server: "subprocess.Popen[bytes]", dsn: str) -> None:

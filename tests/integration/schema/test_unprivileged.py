@@ -4,10 +4,15 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from relay.database.connection.sharing import is_shared
 from relay.database.schema.endpoint_setup import set_up_endpoints
-from relay.database.schema.ownership import as_owner
+from relay.database.schema.migrator import Migrator
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.conftest import Connection
+
+
+def migrator(connection: Connection) -> Migrator:
+    return Migrator(connection, 3, lambda: is_shared(connection, connection.info.dsn, 5))
 
 
 @pytest.fixture
@@ -20,13 +25,13 @@ async def stranger(several) -> AsyncIterator[Connection]:
 
 async def test_a_user_who_may_not_act_as_the_owner_is_told_its_name(stranger: Connection) -> None:
     with pytest.raises(DatabaseUnavailableError, match='run `relay migrate` as "postgres"'):
-        async with as_owner(stranger):
+        async with migrator(stranger).transaction(role="postgres"):
             pass
 
 
 async def test_only_the_owner_builds_the_indexes_for_endpoints(stranger: Connection) -> None:
     with pytest.raises(SchemaError, match=r"only the owner of outbox\.job can build the indexes"):
-        await set_up_endpoints(stranger, lambda _: None, one_login=False)
+        await set_up_endpoints(migrator(stranger), lambda _: None, one_login=False)
 
 
 async def test_a_user_who_may_not_create_the_role_for_endpoints_is_told_so_and_goes_on(with_indexes: str) -> None:
@@ -36,5 +41,5 @@ async def test_a_user_who_may_not_create_the_role_for_endpoints_is_told_so_and_g
         connection.transaction(force_rollback=True),
     ):
         await connection.execute("ALTER ROLE outbox_endpoints RENAME TO hidden; SET LOCAL ROLE outbox_relay")
-        await set_up_endpoints(connection, told.append, one_login=False)
+        await set_up_endpoints(migrator(connection), told.append, one_login=False)
     assert ["CREATE ROLE outbox_endpoints NOLOGIN" in each for each in told] == [True]

@@ -70,10 +70,10 @@ async def of_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
         served.program(TOKENS["admin"]) as client,
     ):
         for line in (f"endpoint {each} --json" for each in COMMANDS):
-            done = await installation.command(*(await _filled(line, connection, receiver)).split())
+            done = await installation.command(*(await filled(line, connection, receiver)).split())
             found |= {f"exit relay {line}: {done.code}", *commands.keys(_PLACE.sub("ID", line), done.output)}
         for line in REQUESTS:
-            method, path, *body = (await _filled(line, connection, receiver)).split(maxsplit=2)
+            method, path, *body = (await filled(line, connection, receiver)).split(maxsplit=2)
             response = await client.request(method, API + path, json=json.loads(*body) if body else None)
             name = _PLACE.sub("ID", " ".join(line.split()[:2]))
             found.add(f"http {line}: {response.status_code}")
@@ -81,7 +81,8 @@ async def of_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
     return found
 
 
-async def _filled(line: str, connection: Connection, receiver: Receiver) -> str:
+async def filled(line: str, connection: Connection, receiver: Receiver) -> str:
+    """Returns the line with a value for each `<place>`, and inserts the jobs that it names."""
     for (name,) in await rows(connection, "SELECT name FROM outbox.endpoint"):
         line = line.replace("<name>", name)
     if "<dead>" in line:

@@ -17,10 +17,10 @@ from tests.support.replica import PATIENCE_S, Installation, Replica
 
 # The scenario causes each of these on purpose. Other events of the log come and go with the timing.
 _LOGGED = ("replica_started", "job_dead", "replica_stopped")
-_RUNNING_REPLAYS = "SELECT id FROM outbox.replay WHERE ended_at IS NULL"
+RUNNING_REPLAYS = "SELECT id FROM outbox.replay WHERE ended_at IS NULL"
 _SET_FAILING = "UPDATE outbox.destination SET failing = %s, failing_since = now(), failing_why = '' WHERE name = 'mail'"
 # Nobody subscribes to the events of `unwanted`, so its capture has a problem.
-_TABLES = """
+TABLES = """
     CREATE TABLE public.sale (id int PRIMARY KEY, account text);
     CREATE TABLE public.spare (id int PRIMARY KEY);
     CREATE TABLE public.unwanted (id int PRIMARY KEY);
@@ -78,9 +78,9 @@ async def _operate(outbox: Outbox) -> set[str]:
         found |= await commands.tail(outbox)
         found |= await commands.run(outbox, commands.CHANGES) | await web.request(server.CHANGES)
         outbox.release.set()
-        await outbox.wait_for(_RUNNING_REPLAYS)
+        await outbox.wait_for(RUNNING_REPLAYS)
         outbox.configure("archive")
-        await outbox.connection.execute(_TABLES)
+        await outbox.connection.execute(TABLES)
         return found | await commands.run(outbox, commands.LAST) | await web.request(server.LAST)
 
 

@@ -1,0 +1,168 @@
+"""No command and no replica leaves anything on a session that a pooler lends to the application next."""
+
+import signal
+from collections.abc import AsyncIterator, Iterable
+from pathlib import Path
+
+import click
+import httpx
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.database.statements import SQL
+from relay.local.sandbox import Sandbox
+from relay.web.portal.guard import COOKIE
+from tests.conftest import Connection
+from tests.integration.cli.conftest import rows, until
+from tests.integration.portal.customers import BASE, ORIGIN
+from tests.release.upgrade.surfaces import commands, declared, endpoints
+from tests.release.upgrade.surfaces.observed import RUNNING_REPLAYS, TABLES
+from tests.release.upgrade.surfaces.outbox import Outbox
+from tests.support.cases import long_except
+from tests.support.command import start_relay
+from tests.support.endpoints import enable
+from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.ports import free_port
+from tests.support.receiver import Receiver
+from tests.support.replica import PATIENCE_S, Installation
+
+pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+
+OF_ENDPOINTS = tuple(f"endpoint {each}" for each in endpoints.COMMANDS)
+ALONE = ("disarm-copy {database} --despite-sessions", "sync", "run --until-idle --time-limit 1m")
+# The tests start these one by one, since they do not end by themselves.
+LASTING = ("run", "tail", "portal")
+# These never connect to the user's database.
+WITHOUT_DATABASE = ("demo", "listen")
+# Of a wrong call, an unusable database and an unusable schema. Such a command has hardly begun its work.
+NOT_BEGUN = (2, 3, 4)
+WAITING = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+
+
+@pytest.fixture
+async def outbox(sandbox: Sandbox, new_database: str, tmp_path: Path, receiver: Receiver) -> AsyncIterator[Outbox]:
+    """An empty database, which the relay reaches only through the pooler, with the default settings for it."""
+    with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
+        installation = Installation(sandbox, tmp_path, pooled)
+        async with await Connection.connect(new_database, autocommit=True) as connection:
+            outbox = Outbox(installation, connection, receiver, tmp_path)
+            outbox.configure()
+            yield outbox
+            outbox.release.set()
+            await installation.close()
+
+
+async def assert_clean(outbox: Outbox, after: str) -> None:
+    assert await left_behind(outbox.installation.dsn) == [[], []], after
+
+
+async def run_each(outbox: Outbox, lines: Iterable[str]) -> None:
+    values = {"database": outbox.connection.info.dbname, **outbox.jobs.get("billing", {})}
+    for line in lines:
+        filled = await endpoints.filled(line, outbox.connection, outbox.receiver) if "<" in line else line
+        code, _, error = await outbox.relay(*filled.format_map(values).split())
+        assert code not in NOT_BEGUN, f"{line}: {error}"
+        await assert_clean(outbox, line)
+
+
+def test_every_command_is_tried() -> None:
+    lines = (*commands.BEFORE_SYNC, *commands.READS, *commands.CHANGES, *commands.LAST, *OF_ENDPOINTS, *ALONE)
+    tried = [f"relay {line} " for line in (*lines, *LASTING, *WITHOUT_DATABASE)]
+    names = [name for name, command in declared.commands() if not isinstance(command, click.Group)]
+    assert "relay job show" in names
+    assert [name for name in names if not any(line.startswith(f"{name} ") for line in tried)] == []
+
+
+@pytest.mark.parametrize(
+    ("statement", "found"),
+    [
+        ("SET search_path = pg_catalog", "setting search_path = pg_catalog"),
+        ("SET outbox.owner = 'x'", "setting outbox.owner"),
+        ("SET ROLE pg_monitor", "role pg_monitor"),
+        ("SELECT pg_advisory_lock(7)", "advisory lock 7"),
+        ("CREATE TEMPORARY TABLE note ()", "temporary table note"),
+        ("LISTEN news", "channel news"),
+        ("PREPARE one AS SELECT", "prepared statement one"),
+        ("DECLARE held CURSOR WITH HOLD FOR SELECT", "cursor held"),
+    ],
+)
+async def test_the_comparison_sees_each_kind_of_state(
+    sandbox: Sandbox, migrated: str, statement: str, found: str
+) -> None:
+    with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
+        async with await Connection.connect(pooled, autocommit=True) as client:
+            await client.execute(statement)
+        assert await left_behind(pooled) == [[], [found]]
+
+
+async def test_commands_and_a_replica_leave_nothing(outbox: Outbox) -> None:
+    await assert_clean(outbox, "nothing")
+    await run_each(outbox, ["migrate", *commands.BEFORE_SYNC])
+    await outbox.fill()
+    replica = await outbox.installation.start()
+    await replica.event("listen_hears_nothing")
+    await outbox.settled()
+    await run_each(outbox, commands.CHANGES)
+    outbox.release.set()
+    await run_each(outbox, commands.READS)
+    assert await commands.tail(outbox)
+    await outbox.wait_for(RUNNING_REPLAYS)
+    outbox.configure("archive")
+    await outbox.connection.execute(TABLES)
+    await run_each(outbox, commands.LAST)
+    assert await replica.stop() == 0
+    await assert_clean(outbox, "run")
+
+
+async def test_the_commands_for_endpoints_and_the_portal_leave_nothing(outbox: Outbox) -> None:
+    port = free_port()
+    await enable(outbox.installation, portal={"url": ORIGIN + BASE, "port": port})
+    await run_each(outbox, OF_ENDPOINTS)
+    portal = await outbox.installation.spawn("portal", ["portal"])
+    await portal.event("portal_started")
+    async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
+        unknown = await client.get(f"http://127.0.0.1:{port}{BASE}/s/unknown/", headers={"Cookie": f"{COOKIE}=x"})
+    assert unknown.status_code == 403
+    assert await rows(outbox.connection, "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal'")
+    assert await portal.stop() == 0
+    await assert_clean(outbox, "portal")
+
+
+async def test_the_commands_for_a_database_without_replicas_leave_nothing(outbox: Outbox) -> None:
+    await run_each(outbox, ["migrate", *ALONE])
+
+
+async def test_a_failed_migration_leaves_nothing(outbox: Outbox, new_database: str) -> None:
+    await migrate(new_database, migrations()[:-2])
+    await outbox.connection.execute(f"ALTER TABLE outbox.migration ADD CHECK (version < {len(migrations())})")
+    code, _, error = await outbox.relay("migrate")
+    assert (code, migrations()[-1].name in error) == (4, True)
+    await assert_clean(outbox, "migrate")
+
+
+async def test_a_migration_that_is_killed_while_it_waits_for_another_leaves_nothing(outbox: Outbox) -> None:
+    async with outbox.connection.transaction():
+        await outbox.connection.execute(SQL["migration_lock"])
+        started = await start_relay(["migrate"], outbox.installation.environment, outbox.folder)
+        assert (await started.stdout.readline()).startswith(b"waits for pid")
+        started.process.kill()
+        await started.ended()
+    await assert_clean(outbox, "migrate")
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
+@pytest.mark.parametrize("line", long_except(["migrate", "sync", "run"], "migrate"))
+async def test_a_command_that_is_ended_within_a_transaction_leaves_nothing(
+    outbox: Outbox, new_database: str, line: str, number: signal.Signals
+) -> None:
+    await migrate(new_database, migrations()[:9] if line == "migrate" else None)
+    if line == "run":
+        await run_each(outbox, ["sync"])
+    async with await Connection.connect(new_database) as report:
+        await report.execute("LOCK outbox.job, outbox.destination IN EXCLUSIVE MODE")
+        started = await start_relay([line], outbox.installation.environment, outbox.folder)
+        await until(lambda: rows(outbox.connection, WAITING))
+        started.process.send_signal(number)
+    await started.ended()
+    await assert_clean(outbox, line)

@@ -1,0 +1,103 @@
+"""The relay tells a shared session from its own, and keeps LISTEN and prepared statements away from a shared one."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+
+from relay.database.connection import notifications
+from relay.database.connection.login import Connection, Login
+from relay.database.connection.pool import Database
+from relay.database.connection.sharing import is_shared
+from relay.local.sandbox import Sandbox
+from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+
+pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+
+
+async def judged(dsn: str, timeout_s: float = 30) -> bool | None:
+    async with await Connection.connect(login=Login(dsn), autocommit=True, prepare_threshold=None) as connection:
+        return await is_shared(connection, dsn, timeout_s)
+
+
+@asynccontextmanager
+async def listening(dsn: str, producers_dsn: str, heard: asyncio.Queue[str]) -> AsyncIterator[bool]:
+    """Listens within the context, and yields whether notifications arrive."""
+    ready, send = asyncio.Queue[bool](), partial(notifications.send_probe, producers_dsn, 30)
+    task = asyncio.create_task(
+        notifications.listen(
+            dsn, send, 30, "relay listening", max_age_s=3_600, on_ready=ready.put_nowait, on_notify=heard.put_nowait
+        )
+    )
+    yield await ready.get()
+    task.cancel()
+    await asyncio.wait([task])
+
+
+async def test_a_direct_session_is_not_shared(migrated: str) -> None:
+    assert await judged(migrated) is False
+
+
+@pytest.mark.parametrize(
+    ("mode", "further", "expected"),
+    [
+        ("transaction", "", True),
+        ("transaction", TWO_SESSIONS, True),
+        ("transaction", "default_pool_size = 1\n", True),
+        ("session", "", False),
+        ("session", TWO_SESSIONS, False),
+    ],
+)
+async def test_only_a_pooler_in_transaction_mode_shares_a_session(
+    sandbox: Sandbox, migrated: str, mode: str, further: str, *, expected: bool
+) -> None:
+    with pgbouncer(sandbox, migrated, mode=mode, further=further) as pooled:
+        if further == TWO_SESSIONS:
+            await left_behind(pooled)  # opens both
+        assert await judged(pooled) is expected
+
+
+@pytest.mark.long
+async def test_a_pooler_without_a_free_session_is_not_judged(sandbox: Sandbox, migrated: str) -> None:
+    with pgbouncer(sandbox, migrated, mode="session", further="default_pool_size = 1\n") as pooled:
+        assert await judged(pooled, timeout_s=0.5) is None
+
+
+async def test_a_shared_session_gets_no_listen(sandbox: Sandbox, migrated: str) -> None:
+    with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
+        async with listening(pooled, migrated, asyncio.Queue()) as arrives:
+            assert (arrives, await left_behind(pooled)) == (False, [[], []])
+
+
+async def test_a_listen_on_a_pooler_that_was_not_recognised_is_undone(sandbox: Sandbox, migrated: str) -> None:
+    with pgbouncer(sandbox, migrated, further=f"{TWO_SESSIONS}max_client_conn = 2\n") as pooled:
+        await left_behind(pooled)  # opens both
+        # With this client and the listener, the pooler refuses the connection by which it would be recognised.
+        async with (
+            await Connection.connect(login=Login(pooled)),
+            listening(pooled, migrated, asyncio.Queue()) as arrives,
+        ):
+            assert not arrives
+        assert await left_behind(pooled) == [[], []]
+
+
+async def test_a_pooler_in_session_mode_passes_notifications_on(sandbox: Sandbox, migrated: str) -> None:
+    heard = asyncio.Queue[str]()
+    with pgbouncer(sandbox, migrated, mode="session") as pooled:
+        async with (
+            listening(pooled, migrated, heard) as arrives,
+            await Connection.connect(login=Login(migrated), autocommit=True) as producer,
+        ):
+            await producer.execute("NOTIFY outbox, 'shop'")
+            assert (arrives, await heard.get()) == (True, "shop")
+
+
+@pytest.mark.parametrize(("mode", "prepares"), [("transaction", False), ("session", True)])
+async def test_statements_are_prepared_only_in_a_session_that_is_not_shared(
+    sandbox: Sandbox, migrated: str, mode: str, *, prepares: bool
+) -> None:
+    with pgbouncer(sandbox, migrated, mode=mode) as pooled:
+        async with Database(pooled, name="relay pooled", pool_size=1) as database:
+            assert bool(await database.fetch("own_prepared", {})) is prepares

@@ -1,0 +1,126 @@
+"""`relay migrate` works through a pooler, and refuses beforehand what would need a session of its own."""
+
+import asyncio
+
+import psycopg
+import pytest
+
+from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migration import migrations
+from relay.errors import DatabaseUnavailableError
+from relay.local.sandbox import Sandbox
+from tests.integration.schema.catalog import catalog
+from tests.integration.schema.rows import column, connected, value
+from tests.integration.schema.steps import NAMES, following
+from tests.integration.schema.test_migrate import CONCURRENT
+from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+
+pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+
+VERSION = "SELECT max(version) FROM outbox.migration"
+
+
+async def set_default(dsn: str, setting: str) -> None:
+    async with connected(dsn) as connection:
+        await connection.execute(f"ALTER DATABASE {connection.info.dbname} SET {setting}")
+
+
+async def test_processes_that_start_together_install_once(sandbox: Sandbox, new_database: str, copy: str) -> None:
+    with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
+        applied = await asyncio.gather(*(migrate(pooled) for _ in range(5)))
+        assert await left_behind(pooled) == [[], []]
+    assert sorted(applied, key=len) == [[]] * 4 + [NAMES]
+    async with connected(new_database) as installed, connected(copy) as direct:
+        assert await catalog(installed) == await catalog(direct)
+
+
+async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: Sandbox, new_database: str) -> None:
+    async with connected(new_database) as admin:
+        owner = f"own_{admin.info.dbname}"
+        await admin.execute(f"CREATE ROLE {owner}; CREATE SCHEMA outbox AUTHORIZATION {owner}")
+        await migrate(new_database, migrations()[:9])
+        await set_default(new_database, "statement_timeout = '1h'")
+        await set_default(new_database, "default_transaction_read_only = on")
+        seen = "CREATE TABLE outbox.seen AS SELECT current_user || ' ' || current_setting('statement_timeout') AS it"
+        with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
+            await migrate(pooled, following(seen))
+            assert await left_behind(pooled) == [[], []]
+        assert await column(admin, "TABLE outbox.seen") == [f"{owner} 0"]
+        owners = "SELECT DISTINCT tableowner FROM pg_tables WHERE schemaname = 'outbox'"
+        assert await column(admin, owners) == [owner]
+
+
+async def test_the_indexes_for_endpoints_are_built_where_no_timeout_is_set(sandbox: Sandbox, copy: str) -> None:
+    with pgbouncer(sandbox, copy, further=TWO_SESSIONS) as pooled:
+        await migrate(pooled, endpoints=True)
+        assert await left_behind(pooled) == [[], []]
+    assert (await compare(copy, endpoints=True)).verdict == "same"
+
+
+async def test_a_first_installation_builds_them_despite_a_timeout(sandbox: Sandbox, new_database: str) -> None:
+    await set_default(new_database, "statement_timeout = '1h'")
+    said: list[str] = []
+    with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
+        assert await migrate(pooled, endpoints=True) == NAMES
+        await migrate(pooled, endpoints=True, tell=said.append)
+    assert said == ["nothing to do"]
+
+
+@pytest.mark.long
+async def test_a_build_that_a_timeout_ends_asks_for_the_direct_address(sandbox: Sandbox, new_database: str) -> None:
+    await set_default(new_database, "lock_timeout = '50ms'")
+    async with connected(new_database) as report:
+        await report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
+        with (
+            pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled,
+            pytest.raises(DatabaseUnavailableError, match=r"job_tenant.*lock timeout.*direct address"),
+        ):
+            await migrate(pooled, endpoints=True)
+
+
+async def test_a_build_under_a_timeout_is_refused_before_any_change(sandbox: Sandbox, new_database: str) -> None:
+    await migrate(new_database, migrations()[:9])
+    await set_default(new_database, "statement_timeout = '1h'")
+    with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
+        with pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*statement_timeout.*direct address"):
+            await migrate(pooled, endpoints=True)
+        assert await left_behind(pooled) == [[], []]
+    async with connected(new_database) as connection:
+        assert await value(connection, VERSION) == 9
+
+
+async def test_a_migration_without_a_transaction_is_refused_before_any_change(
+    sandbox: Sandbox, new_database: str
+) -> None:
+    with (
+        pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled,
+        pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*_next.*direct address"),
+    ):
+        await migrate(pooled, following(CONCURRENT, transactional=False))
+    async with connected(new_database) as connection:
+        assert await value(connection, "SELECT to_regnamespace('outbox')") is None
+
+
+async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, copy: str) -> None:
+    """It makes up process ids, as the proxies in front of some hosts' direct addresses do."""
+    await set_default(copy, "default_transaction_read_only = on")
+    wanted = following(CONCURRENT, transactional=False)
+    with pgbouncer(sandbox, copy, mode="session") as proxied:
+        await migrate(proxied, endpoints=True)
+        assert await migrate(proxied, wanted) == [wanted[-1].name]
+    assert (await compare(copy, endpoints=True)).verdict == "ahead"
+
+
+@pytest.mark.long
+async def test_the_blocker_is_named_although_the_session_changes(sandbox: Sandbox, copy: str) -> None:
+    said: asyncio.Queue[str] = asyncio.Queue()
+    alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
+    with pgbouncer(sandbox, copy, further="server_round_robin = 1\n") as pooled:
+        async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
+            await report.execute("TABLE outbox.job")
+            migrating = asyncio.create_task(migrate(pooled, alter, tell=said.put_nowait))
+            first = await said.get()
+            await report.rollback()
+            await migrating
+            assert first.startswith(f"waits for pid {report.info.backend_pid}, user postgres, application report")
+            assert "relay migrate" not in first
