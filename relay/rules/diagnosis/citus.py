@@ -64,8 +64,7 @@ def judge(cluster: Cluster, served: Served) -> list[Verdict]:
 def _of_writers(writers: Sequence[Writer]) -> Iterator[Verdict]:
     for each in writers:
         if each.kind == "disabled":
-            change = f"ALTER TABLE {each.name} ENABLE TRIGGER ALL"
-            advice = f"BEGIN; SET LOCAL citus.enable_unsafe_triggers = on; {change}; COMMIT"
+            advice = f"SET citus.enable_unsafe_triggers = on; ALTER TABLE {each.name} ENABLE TRIGGER ALL"
             yield "fault", f"the trigger of {each.name} that inserts jobs does not fire: {advice}"
         elif each.kind == "replicated":
             advice = "distribute the table with citus.shard_replication_factor = 1"

@@ -2,7 +2,6 @@
 
 import asyncio
 
-import psycopg
 import pytest
 
 from relay.database.schema.migrate import compare, migrate
@@ -109,18 +108,3 @@ async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, cop
         await migrate(proxied, endpoints=True)
         assert await migrate(proxied, wanted) == [wanted[-1].name]
     assert (await compare(copy, endpoints=True)).verdict == "ahead"
-
-
-@pytest.mark.long
-async def test_the_blocker_is_named_although_the_session_changes(sandbox: Sandbox, copy: str) -> None:
-    said: asyncio.Queue[str] = asyncio.Queue()
-    alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
-    with pgbouncer(sandbox, copy, further="server_round_robin = 1\n") as pooled:
-        async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
-            await report.execute("TABLE outbox.job")
-            migrating = asyncio.create_task(migrate(pooled, alter, tell=said.put_nowait))
-            first = await said.get()
-            await report.rollback()
-            await migrating
-            assert first.startswith(f"waits for pid {report.info.backend_pid}, user postgres, application report")
-            assert "relay migrate" not in first

@@ -14,6 +14,7 @@ from relay.local.sandbox import Sandbox
 from tests.integration.schema.rows import Connection, connected, rows, value
 from tests.integration.schema.steps import NAMES, following
 from tests.integration.schema.test_packaging import relay
+from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.pooler import PROGRAM, pgbouncer
 from tests.support.postgres import Postgres
@@ -154,10 +155,13 @@ async def test_a_waiting_migration_reports_the_blocking_session(new_database: st
 
 
 @pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
-async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_named(copy: str, sandbox: Sandbox) -> None:
+@pytest.mark.parametrize("mode", long_except(["session", "transaction"], "session"))
+async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_named(
+    copy: str, sandbox: Sandbox, mode: str
+) -> None:
     said: asyncio.Queue[str] = asyncio.Queue()
     alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
-    with pgbouncer(sandbox, copy, mode="session") as proxied:
+    with pgbouncer(sandbox, copy, mode=mode, further="server_round_robin = 1\n") as proxied:
         async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
             await report.execute("TABLE outbox.job")
             migrating = asyncio.create_task(migrate(proxied, alter, tell=said.put_nowait))
