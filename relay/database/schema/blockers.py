@@ -9,6 +9,7 @@ from datetime import datetime
 import psycopg
 
 from relay.database.schema.migrator import Migrator
+from relay.errors import DatabaseUnavailableError
 from relay.text.escaping import escaped
 from relay.text.times import instant
 
@@ -33,7 +34,8 @@ async def blockers_reported(
         yield
     finally:
         watching.cancel()
-        with contextlib.suppress(asyncio.CancelledError, psycopg.Error):
+        # A pooler may have no connection left for the watcher, which is no fault of the migration.
+        with contextlib.suppress(asyncio.CancelledError, psycopg.Error, DatabaseUnavailableError):
             await watching
 
 

@@ -58,7 +58,8 @@ async def migrate(
 
     Raises DatabaseUnavailableError if the user lacks a privilege, or if a step cannot be taken through a pooler. Raises
     SchemaError if the schema is too new, changed or distributed, if a name is taken, if the server is not PostgreSQL,
-    or if a table stays locked. Only the last can happen after it has begun to change the schema.
+    or if a table stays locked. Only the last, and a timeout for an index of a first installation through a pooler, can
+    happen after it has begun to change the schema.
     """
     wanted = migrations() if wanted is None else wanted
     connect = functools.partial(_connect, dsn, connect_timeout_s)

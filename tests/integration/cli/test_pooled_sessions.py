@@ -152,7 +152,7 @@ async def test_a_migration_that_is_killed_while_it_waits_for_another_leaves_noth
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
-@pytest.mark.parametrize("line", long_except(["migrate", "sync", "run"], "migrate"))
+@pytest.mark.parametrize("line", long_except(["migrate", "sync", "run"], "run"))
 async def test_a_command_that_is_ended_within_a_transaction_leaves_nothing(
     outbox: Outbox, new_database: str, line: str, number: signal.Signals
 ) -> None:

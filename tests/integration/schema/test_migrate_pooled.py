@@ -108,3 +108,9 @@ async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, cop
         await migrate(proxied, endpoints=True)
         assert await migrate(proxied, wanted) == [wanted[-1].name]
     assert (await compare(copy, endpoints=True)).verdict == "ahead"
+
+
+async def test_a_long_migration_succeeds_without_a_connection_to_name_blockers(sandbox: Sandbox, copy: str) -> None:
+    wanted = following("SELECT pg_sleep(1.5);")
+    with pgbouncer(sandbox, copy, further="max_client_conn = 2\n") as pooled:
+        assert await migrate(pooled, wanted) == [wanted[-1].name]
