@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import functools
-import random
 from collections.abc import AsyncIterator, Callable
 
 import psycopg
@@ -53,8 +52,7 @@ async def migrate(
     without them gets them only if `roles` is True.
 
     Any number of processes may call this at once. One of them applies the migrations, while a second connection holds
-    an advisory lock. The others poll for that lock instead of waiting for it in a statement: a waiting statement has a
-    snapshot, and CREATE INDEX CONCURRENTLY waits for every snapshot.
+    an advisory lock.
 
     Raises DatabaseUnavailableError if the user lacks a privilege, or if a step cannot be taken through a pooler. Raises
     SchemaError if the schema is too new, changed or distributed, if a name is taken, if the server is not PostgreSQL,
@@ -68,13 +66,48 @@ async def migrate(
         connect() as worker,
         blockers_reported(tell, connect, worker=worker, guard=guard),
     ):
-        while True:
-            # A new transaction for each try, since CREATE INDEX CONCURRENTLY waits for every older one.
-            async with guard.transaction() as connection:
-                [(is_locked,)] = await (await connection.execute(SQL["migration_lock"])).fetchall()
-                if is_locked:
-                    return await _upgrade(worker, wanted, tell, endpoints=endpoints, roles=roles)
-            await asyncio.sleep(random.uniform(0.05, 0.15))
+        upgrade = functools.partial(_upgrade, worker, wanted, tell, endpoints=endpoints, roles=roles)
+        if not worker.owns_session and await _is_current(worker, wanted, endpoints=endpoints):
+            # At most repairs are left, and each is one transaction. So a pooler needs only one session for them.
+            worker.locks_each_transaction = True
+            return await upgrade()
+        async with _locked(guard, worker, connect_timeout_s):
+            return await upgrade()
+
+
+@contextlib.asynccontextmanager
+async def _locked(guard: Migrator, worker: Migrator, timeout_s: float) -> AsyncIterator[None]:
+    """Holds the migration lock on `guard`. Raises DatabaseUnavailableError if `worker` then gets no session.
+
+    A migration would wait for itself behind a pooler with one session, and the application would wait with it.
+    """
+    guard.locks_each_transaction = True
+    async with guard.transaction():
+        if worker.owns_session:
+            yield
+            return
+        asking = asyncio.create_task(worker.fetch("session"))
+        answered, _ = await asyncio.wait([asking], timeout=timeout_s)
+        if answered:
+            await asking
+            yield
+            return
+    # The statement gets the guard's session now. A request to cancel it could crash PgBouncer.
+    await asking
+    raise DatabaseUnavailableError(
+        f"nothing was changed: a migration needs two sessions, but the pooler has lent no second one within "
+        f"{timeout_s:g} s; {DIRECT_ADDRESS}"
+    )
+
+
+async def _is_current(worker: Migrator, wanted: tuple[Migration, ...], *, endpoints: bool) -> bool:
+    """Whether no migration and no index is missing. `_upgrade` explains it if the user may not find that out."""
+    with contextlib.suppress(errors.InsufficientPrivilege):
+        async with worker.transaction() as connection:
+            if (await preflight(connection)).has_migrations:
+                comparison, _ = await _compare(connection, wanted)
+                return comparison.usable and not (endpoints and await missing_indexes(connection))
+    return False
 
 
 async def _upgrade(

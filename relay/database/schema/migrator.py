@@ -1,6 +1,8 @@
 """The connection of a migration, which leaves nothing on a session that a pooler may lend to somebody else."""
 
+import asyncio
 import contextlib
+import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
@@ -29,6 +31,8 @@ class Migrator:
         self._is_shared = is_shared
         #: Whether `take_session` has succeeded.
         self.owns_session = False
+        #: Whether a transaction first waits for the lock that lets one process migrate at a time.
+        self.locks_each_transaction = False
         self._is_confined = False
 
     async def take_session(self) -> bool:
@@ -45,11 +49,21 @@ class Migrator:
     @contextlib.asynccontextmanager
     async def transaction(self, *, role: str | None = None) -> AsyncIterator[Connection]:
         """Opens a transaction, which acts as `role` or else as the login."""
-        async with self.connection.transaction():
-            await self._make_settings(self._lock_timeout, local=True)
-            if role is not None:
-                await self._act_as(role, local=True)
-            yield self.connection
+        while True:
+            async with self.connection.transaction():
+                await self._make_settings(self._lock_timeout, local=True)
+                if not self.locks_each_transaction or await self._try_lock():
+                    if role is not None:
+                        await self._act_as(role, local=True)
+                    yield self.connection
+                    return
+            # Each try has a new transaction, and none waits in a statement: CREATE INDEX CONCURRENTLY, which the holder
+            # of the lock may run, waits for every older transaction.
+            await asyncio.sleep(random.uniform(0.05, 0.15))
+
+    async def _try_lock(self) -> bool:
+        [(is_locked,)] = await (await self.connection.execute(SQL["migration_lock"])).fetchall()
+        return bool(is_locked)
 
     async def fetch(self, name: str, parameters: Parameters | None = None) -> list[tuple[Any, ...]]:
         """Runs a file of SQL in a transaction of its own. Returns its rows, if it has any."""

@@ -16,6 +16,7 @@ from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
 
 pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
 
+ONE_SESSION = "default_pool_size = 1\nquery_wait_timeout = 30\n"
 VERSION = "SELECT max(version) FROM outbox.migration"
 
 
@@ -31,6 +32,25 @@ async def test_processes_that_start_together_install_once(sandbox: Sandbox, new_
     assert sorted(applied, key=len) == [[]] * 4 + [NAMES]
     async with connected(new_database) as installed, connected(copy) as direct:
         assert await catalog(installed) == await catalog(direct)
+
+
+async def test_one_session_is_enough_if_there_is_nothing_to_do(sandbox: Sandbox, copy: str) -> None:
+    await migrate(copy, endpoints=True)
+    said: list[str] = []
+    with pgbouncer(sandbox, copy, further=ONE_SESSION) as pooled:
+        await asyncio.gather(*(migrate(pooled, endpoints=True, tell=said.append) for _ in range(3)))
+    assert said.count("nothing to do") == 3
+
+
+async def test_a_migration_that_gets_no_second_session_is_refused_before_any_change(
+    sandbox: Sandbox, copy: str
+) -> None:
+    with (
+        pgbouncer(sandbox, copy, further=ONE_SESSION) as pooled,
+        pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*two sessions.*direct address"),
+    ):
+        await migrate(pooled, following("SELECT;"), connect_timeout_s=0.2)
+    assert (await compare(copy)).verdict == "same"
 
 
 async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: Sandbox, new_database: str) -> None:
