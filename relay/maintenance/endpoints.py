@@ -11,6 +11,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.store.discards import Discards
 from relay.database.store.repair import unblock_lanes
+from relay.database.store.wake import wake
 from relay.model.discard import Discard
 from relay.model.endpoint import EndpointPolicy
 from relay.operator.endpoints import backlog
@@ -83,6 +84,7 @@ class EndpointKeeper:
         async with self._database.transaction() as transaction:
             batch = await backlog.retry_batch(transaction, walk, actor=self._actor, why=_WHY_RETRIED)
         self._retrying = batch.rest
+        await wake(self._database, [name])
         return batch.rest is not None
 
     async def end_lapsed(self) -> float:

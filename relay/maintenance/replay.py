@@ -9,6 +9,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database, Transaction
 from relay.database.store import lanes
 from relay.database.store.bisect import bisect
+from relay.database.store.wake import wake
 from relay.model.notification import Command
 
 # How often a replica looks for new replays. NOTIFY tells it at once, and without that the next beat does.
@@ -33,7 +34,7 @@ _HOLD_S = 60.0
 _START = ("", -(2**63))
 _NO_PROGRESS = {"jobs": 0, "delivered": 0, "dead": 0, "collected": False, "collected_up_to": None, "due_up_to": None}
 # The scouts learn when the next job becomes due.
-_SCOUT = {"destinations": [Command.SCOUT.value]}
+_SCOUT = [Command.SCOUT.value]
 
 
 class _Replay(NamedTuple):
@@ -66,9 +67,11 @@ class _Step:
     """The result of one step, to act on after its commit.
 
     `held_ids` are the first jobs of their entities, `waiting` the jobs to restore. If `busy`, the next step comes soon.
+    It has `scheduled` jobs if the replicas must learn when these become due.
     """
 
     busy: bool = True
+    scheduled: bool = False
     held_ids: Sequence[int] = ()
     waiting: Sequence[_Waiting] = ()
 
@@ -116,6 +119,8 @@ class Replayer:
             return replay.id, _AHEAD_S
         if held_ids := set(step.held_ids).difference(*(held.ids for held in self._held)):
             self._held.append(_Held(held_ids))
+        if step.scheduled:
+            await wake(self._database, _SCOUT)
         await self._restore(replay, step.waiting)
         return replay.id, _PAUSE_S if step.busy else _AHEAD_S
 
@@ -124,7 +129,7 @@ class Replayer:
             progress, step = await self._close(transaction, replay)
             if not replay.stopping and replay.ahead_s < _AHEAD_S and replay.waiting < _MOST_WAITING:
                 progress["due_up_to"], next_ = await self._make_due(transaction, replay)
-                step = _Step(busy=next_.busy, held_ids=[*step.held_ids, *next_.held_ids])
+                step = _Step(busy=next_.busy, scheduled=next_.scheduled, held_ids=[*step.held_ids, *next_.held_ids])
         else:
             progress, step = await self._collect(transaction, replay), _Step()
         await transaction.fetch("replay_progress", {**_NO_PROGRESS, **progress, "id": replay.id})
@@ -178,8 +183,7 @@ class Replayer:
             "width": max(1, min(_DUE_AT_ONCE, round(replay.rate_per_s * _AHEAD_S))),
         }
         [(jobs, held_ids, due_up_to)] = await transaction.fetch("replay_due", parameters)
-        await transaction.fetch("wake", _SCOUT)
-        return due_up_to, _Step(busy=jobs > 0, held_ids=held_ids)
+        return due_up_to, _Step(busy=jobs > 0, scheduled=jobs > 0, held_ids=held_ids)
 
     async def _release(self) -> None:
         """Makes the held jobs due that no open transaction can overlook any more."""
@@ -190,8 +194,9 @@ class Replayer:
         for held in self._held:
             held.older = writers if held.older is None else held.older & writers
         if ids := [job_id for held in self._held if not held.older for job_id in held.ids]:
-            await self._database.transact(("replay_release", {"ids": ids}), ("wake", _SCOUT))
+            await self._database.fetch("replay_release", {"ids": ids})
             self._held = [held for held in self._held if held.older]
+            await wake(self._database, _SCOUT)
 
     async def _restore(self, replay: _Replay, waiting: Sequence[_Waiting]) -> None:
         """Returns jobs to what they were before the replay, and advances their lanes. Leaves out locked ones."""

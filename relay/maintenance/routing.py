@@ -5,6 +5,7 @@ import math
 import time
 
 from relay.database.connection.pool import Database
+from relay.database.store.wake import wake
 from relay.telemetry import event
 
 # Each job can become one row for each subscriber of its topic.
@@ -27,9 +28,10 @@ class Router:
 
     async def step(self) -> float:
         """Routes the oldest of these jobs; returns the seconds until the next step."""
-        [(skipped,)], [(found, resolved, routed, _woken)] = await self._database.transact(
+        [(skipped,)], [(found, resolved, routed, destinations)] = await self._database.transact(
             ("route_skipped", {"width": _WIDTH}), ("route_failed", {"width": _WIDTH, "actor": self._actor})
         )
+        await wake(self._database, destinations)
         if routed:
             event(logging.WARNING, "jobs_routed_late", jobs=len(routed), first=routed[0], last=routed[-1])
         if found or skipped:

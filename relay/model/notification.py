@@ -12,7 +12,7 @@ class Command(enum.StrEnum):
 
     #: A job becomes due within seconds, and the scout has to find out when. The trigger of outbox.job sends it too.
     SCOUT = ""
-    #: An operator has ended the waits of a destination, which the next beat reads. resume_now.sql sends it.
+    #: An operator has ended the waits of a destination, which the next beat reads.
     RESUME = "resume now"
     #: A replay was started or stopped.
     REPLAY = "replay now"

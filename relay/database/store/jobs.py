@@ -13,6 +13,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.database.store import lanes, rows
 from relay.database.store.bisect import bisect
+from relay.database.store.wake import wake
 from relay.model.claim import Claimed, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token
 from relay.model.destination import Destination
@@ -162,13 +163,12 @@ class Store:
         dead = [s.job.id for s in batch if s.status == "dead"]
         # Before the pauses, whose events are required too.
         events = [("dead_events", {"ids": dead, "required": patient})] if dead or gone else []
-        # Other replicas may be able to send released jobs sooner.
-        released = {s.job.destination for s in batch if not (s.charged or s.pauses or s.health)}
-        wakes = [("wake", {"destinations": sorted(released)})] if released else []
         # Before the lanes advance, so that a job which starts there gets the endpoint's new version.
         health = self._endpoint_outcomes(settlements)
         sent_s = time.monotonic()
-        ours, *found = await self.database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *wakes)
+        ours, *found = await self.database.transact(("settle", outcomes), *health, *advance, *events, *pauses)
+        # Other replicas may be able to send released jobs sooner.
+        await wake(self.database, [s.job.destination for s in batch if not (s.charged or s.pauses or s.health)])
         probe_in_s = found.pop(0)[0].probe_in_s if health else None
         settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._name)
         return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)
@@ -223,7 +223,8 @@ class Store:
                 if dead := [job.id for job in reclaimed if job.status == "dead"]:
                     await transaction.fetch("dead_events", {"ids": dead, "required": False})
                 touched = {(job.destination, job.entity_key) for job in reclaimed if job.entity_key is not None}
-                await lanes.unblock(transaction, touched)
+                unblocked = await lanes.unblock(transaction, touched)
+            await wake(self.database, (destination for destination, _ in unblocked))
             return reclaimed
 
         return await bisect(sorted(expired), reclaim_some)

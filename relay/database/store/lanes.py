@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Collection
 from relay.database.connection.faults import CONFLICTS, UNAVAILABLE
 from relay.database.connection.pool import Database, Transaction
 from relay.database.store import rows
+from relay.database.store.wake import wake
 from relay.errors import LaneContentionError
 
 #: (destination, entity key)
@@ -42,7 +43,8 @@ async def _locked(database: Database, lanes: Collection[Lane], *, patient: bool)
     async with database.transaction(patient=patient) as transaction:
         await _lock(transaction, lanes)
         yield transaction
-        await unblock(transaction, lanes)
+        unblocked = await unblock(transaction, lanes)
+    await wake(database, (destination for destination, _ in unblocked))
 
 
 async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:
@@ -67,12 +69,11 @@ async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:
 async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane]:
     """Makes the next job of each lane due if it is blocked. Returns the lanes where it was.
 
-    Call it after the statement that changed the holders, in the same transaction; see settle_lanes.sql.
+    Call it after the statement that changed the holders, in the same transaction; see settle_lanes.sql. After the
+    commit, wake the replicas for the lanes that it returns.
     """
     if not lanes:
         return set()
     parameters = rows.lane_parameters(dict.fromkeys(lanes, False))
     due = await transaction.fetch("settle_lanes", {**parameters, "locked_by": "", "lease_s": 0.0})
-    if due:
-        await transaction.fetch("wake", {"destinations": sorted({row.destination for row in due})})
     return {(row.destination, row.entity_key) for row in due}

@@ -6,6 +6,7 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.store import lanes, rows
 from relay.database.store.bisect import bisect
+from relay.database.store.wake import wake
 
 
 async def repair_stranded(
@@ -28,7 +29,9 @@ async def unblock_stranded(database: Database, stranded: Sequence[lanes.Lane]) -
 
     async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
         async with database.transaction(patient=patient) as transaction:
-            return sorted(await lanes.unblock(transaction, some))
+            unblocked = await lanes.unblock(transaction, some)
+        await wake(database, (destination for destination, _ in unblocked))
+        return sorted(unblocked)
 
     return await bisect(stranded, unblock)
 

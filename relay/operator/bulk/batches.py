@@ -12,6 +12,7 @@ from relay.database.statements import Parameters
 from relay.database.store import lanes
 from relay.database.store.bisect import Apply, bisect
 from relay.database.store.rows import as_jsonb
+from relay.database.store.wake import wake
 from relay.errors import StoppedError
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk
 from relay.rules.operations.report import Report, explain
@@ -171,9 +172,8 @@ async def make_due(
     """Makes jobs due with `statement`, which locks only their rows, and wakes the replicas. Returns them."""
     async with database.transaction(patient=patient) as transaction:
         rows = await transaction.fetch(statement, {"ids": [job.id for job in batch], **parameters})
-        changed = [row.into(Changed) for row in rows]
-        await transaction.fetch("wake", {"destinations": sorted({str(each.destination) for each in changed})})
-    return changed
+    await wake(database, (row.destination for row in rows))
+    return [row.into(Changed) for row in rows]
 
 
 def _refuse_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from relay.database.connection.pool import Database
 from relay.database.store.bisect import bisect
+from relay.database.store.wake import wake
 from relay.errors import RelayError, StoppedError
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.status.backfills import Backfill
@@ -93,7 +94,7 @@ async def route(
             if names := [each.destination for each in backfills if not each.ended]:
                 raise RelayError(f"no job can be routed during the backfill of {', '.join(names)}; try again after it")
             rows = await transaction.fetch("route", {"ids": ids, "actor": actor, "why": why})
-            await transaction.fetch("wake", {"destinations": sorted({name for _, names in rows for name in names})})
+        await wake(database, (name for _, names in rows for name in names))
         return [(job_id, destinations) for job_id, destinations in rows]
 
     await _take_skipped(database, dry_run=report.dry_run)

@@ -11,9 +11,11 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.store.bisect import bisect
 from relay.database.store.rows import as_jsonb
+from relay.database.store.wake import wake
 from relay.errors import RelayError, UnknownDestinationError
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy, is_endpoint
+from relay.model.notification import Command
 from relay.operator.destinations.remaining_jobs import Inherited, Remaining, remaining
 from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
 from relay.operator.endpoints.oversight import tenant_of
@@ -237,9 +239,8 @@ class Destinations:
         await self._database.transact(("backfill_unpause", resume))
         await self._refuse_backfilled(destination)
         end_waits = [("resume_now", resume)] if now else []
-        found, *_ = await self._database.transact(
-            ("resume", resume), ("wake", {"destinations": [destination]}), *end_waits
-        )
+        found, *_ = await self._database.transact(("resume", resume), *end_waits)
+        await wake(self._database, [destination, Command.RESUME.value] if now else [destination])
         return bool(found)
 
     async def forecast(self, destination: str, verb: Literal["pause", "resume"], *, now: bool = False) -> Forecast:

@@ -36,7 +36,7 @@ class Batch(NamedTuple):
 
 
 async def retry_batch(transaction: Transaction, walk: Walk, *, actor: str, why: str | None) -> Batch:
-    """Makes the next jobs of a walk due."""
+    """Makes the next jobs of a walk due. The caller wakes the replicas."""
     ids, rest = list[int](), None
     while rest is None and walk.priority < _PRIORITIES:
         rows = await transaction.fetch("retries", {**_NO_FILTERS, **walk._asdict(), "width": WIDTH})
@@ -44,11 +44,10 @@ async def retry_batch(transaction: Transaction, walk: Walk, *, actor: str, why: 
         if rows and rows[-1].more:
             rest = walk._replace(after_run_at=rows[-1].exact_run_at, after_id=rows[-1].id)
         walk = Walk(walk.destination, walk.began, walk.priority + 1)
-    return Batch(await retry_jobs(transaction, walk.destination, ids, actor=actor, why=why), rest)
+    return Batch(await retry_jobs(transaction, ids, actor=actor, why=why), rest)
 
 
-async def retry_jobs(transaction: Transaction, name: str, ids: Sequence[int], *, actor: str, why: str | None) -> int:
-    """Makes those of these jobs due that wait for a retry, and wakes the replicas. Returns their number."""
+async def retry_jobs(transaction: Transaction, ids: Sequence[int], *, actor: str, why: str | None) -> int:
+    """Makes those of these jobs due that wait for a retry. Returns their number. The caller wakes the replicas."""
     rows = await transaction.fetch("retry", {"ids": sorted(ids), "reset_attempts": False, "actor": actor, "why": why})
-    await transaction.fetch("wake", {"destinations": [name]})
     return len(rows)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 
 from relay.config.endpoint_input import checked_filter, checked_headers, checked_secret, checked_url
 from relay.database.store.rows import as_jsonb
+from relay.database.store.wake import wake
 from relay.errors import InvalidFieldError
 from relay.model.endpoint import Credentials, EndpointState, EndpointWarning, SigningSecret
 from relay.operator.endpoints import allowance, retrying, sealing, viewing
@@ -112,7 +113,11 @@ async def write_change(scope: Scope, name: str, fields: Fields, *, state: Endpoi
             repaired = sealing.may_repair(before, judged)
         if (fields.url, fields.headers) != (None, None) or state not in {None, row.state}:
             counted = await allowance.count_probe(scope, transaction, row, active=(state or row.state) == "active")
-        return not repaired or await retrying.after_change(scope, transaction, name, counted=counted)
+        if not repaired:
+            return True
+        waits_ended = await retrying.after_change(scope, transaction, name, counted=counted)
+    await wake(scope.database, [name])
+    return waits_ended
 
 
 async def pause(scope: Scope, name: str) -> Endpoint:

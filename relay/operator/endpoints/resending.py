@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from relay.database.connection.pool import Transaction
 from relay.database.store import lanes
 from relay.database.store.refusals import translated
+from relay.database.store.wake import wake
 from relay.errors import NotFoundError, RelayError
 from relay.operator.endpoints import allowance
 from relay.operator.endpoints.history import EndpointJob, as_time, find_job, position
@@ -44,8 +45,9 @@ async def resend(scope: Scope, job_id: int) -> EndpointJob:
         if job.topic not in {row.name for row in await transaction.fetch("catalogue", {})}:
             raise RelayError("the job's topic is no longer in the catalogue, so it cannot be sent again")
         await allowance.take(scope, transaction, "resend")
-        if not await _redrive(scope, transaction, job.endpoint, [job_id], delivered=True):
+        if not await _redrive(scope, transaction, [job_id], delivered=True):
             raise RelayError("the job was skipped or erased, or has just been resent; nothing was changed")
+    await wake(scope.database, [job.endpoint])
     return await find_job(scope, job_id)
 
 
@@ -60,7 +62,9 @@ async def resend_dead(scope: Scope, name: str, *, since: datetime | timedelta, c
         scan = {"name": name, "since": died_since, "after": position(cursor, 0), "width": WIDTH, "most": MOST + 1}
         [(ids, last_scanned)] = await transaction.fetch("endpoint_dead", {"tenant": scope.tenant, **scan})
         granted = await allowance.take(scope, transaction, "resend", min(len(ids), MOST)) if ids else 0
-        resent = await _redrive(scope, transaction, name, ids[:granted], delivered=False) if ids else 0
+        resent = await _redrive(scope, transaction, ids[:granted], delivered=False) if ids else 0
+    if resent:
+        await wake(scope.database, [name])
     following = ids[granted - 1] if granted < len(ids) else last_scanned
     return Resent(resent, following and str(following))
 
@@ -81,7 +85,6 @@ async def skip(scope: Scope, job_id: int) -> EndpointJob:
     return await find_job(scope, job_id)
 
 
-async def _redrive(scope: Scope, transaction: Transaction, name: str, ids: list[int], *, delivered: bool) -> int:
+async def _redrive(scope: Scope, transaction: Transaction, ids: list[int], *, delivered: bool) -> int:
     rows = await transaction.fetch("redrive", {**scope.parameters, "ids": ids, "force": True, "delivered": delivered})
-    await transaction.fetch("wake", {"destinations": [name]})
     return len(rows)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from relay.database.connection.pool import Transaction
+from relay.database.store.wake import wake
 from relay.errors import AllowanceError, NotFoundError, RelayError
 from relay.operator.endpoints import allowance, backlog
 from relay.operator.endpoints.history import EndpointJob, find_job
@@ -52,6 +53,7 @@ async def retry_endpoint(scope: Scope, name: str) -> Retried:
             return Retried(0, more=False, probe=False)
         await _begin(scope, transaction, name, probe=found.probe)
         batch = await _end_backoff(scope, transaction, name)
+    await wake(scope.database, [name])
     return Retried(batch.retried, more=batch.rest is not None, probe=found.probe)
 
 
@@ -76,7 +78,8 @@ async def retry_job(scope: Scope, job_id: int) -> EndpointJob:
         probe = (await _waits(scope, transaction, job.endpoint)).probe
         if ids or probe:
             await _begin(scope, transaction, job.endpoint, probe=probe, job=job.id)
-            await backlog.retry_jobs(transaction, job.endpoint, list(ids), actor=scope.actor, why=scope.why)
+            await backlog.retry_jobs(transaction, list(ids), actor=scope.actor, why=scope.why)
+    await wake(scope.database, [job.endpoint])
     return await find_job(scope, job_id)
 
 

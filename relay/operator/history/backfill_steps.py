@@ -5,6 +5,7 @@ import time
 from collections.abc import Awaitable, Callable
 
 from relay.database.connection.pool import Database
+from relay.database.store.wake import wake
 from relay.errors import StoppedError
 from relay.operator.jobs.selection import Selection
 from relay.text.counts import counted
@@ -62,7 +63,7 @@ class Steps:
                     await transaction.fetch("pause_restore", {"name": destination, "why": why, "until": until})
                 else:
                     await transaction.fetch("resume", {"name": destination, "actor": self._actor, "why": None})
-                    await transaction.fetch("wake", {"destinations": [destination]})
+        await wake(self._database, [destination])
 
     async def _wait(self, obstacle: Callable[[], Awaitable[str | None]]) -> None:
         """Polls until `obstacle` names nothing."""

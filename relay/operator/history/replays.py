@@ -9,6 +9,7 @@ from typing import Literal
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
+from relay.database.store.wake import wake
 from relay.errors import RelayError
 from relay.model.notification import Command
 from relay.operator.destinations.registry import Destinations
@@ -27,7 +28,6 @@ _WIDTH = 10_000
 _LISTED = 100
 _NAMED = 5
 # Wakes the replicas' loop `replay`.
-_REPLAY = {"destinations": [Command.REPLAY.value]}
 
 State = Literal["collecting", "sending", "stopping", "stopped", "done"]
 
@@ -155,11 +155,12 @@ class Replays:
             "actor": self._actor,
             "why": why,
         }
-        started, _ = await self._database.transact(("replay_start", parameters), ("wake", _REPLAY))
+        started = await self._database.fetch("replay_start", parameters)
         if not started:
             raise RelayError(
                 f"another replay or a backfill of {plan.destination} runs; wait for it, or see relay replay list"
             )
+        await wake(self._database, [Command.REPLAY.value])
         return await self.show(started[0].id)
 
     async def stop(self, replay_id: int, *, why: str | None, dry_run: bool = False) -> Replay:
@@ -172,7 +173,8 @@ class Replays:
             replay = await self.show(replay_id)
             stops = replay.stopped_at is None and replay.ended_at is None
         else:
-            stopped, _ = await self._database.transact(("replay_stop", stop), ("wake", _REPLAY))
+            stopped = await self._database.fetch("replay_stop", stop)
+            await wake(self._database, [Command.REPLAY.value])
             replay, stops = await self.show(replay_id), bool(stopped)
         if not stops:
             raise RelayError(f"replay {replay_id} is {replay.state} already")

@@ -1,6 +1,6 @@
-"""Every transaction that makes jobs due without an INSERT wakes the replicas."""
+"""Whatever makes jobs due without an INSERT wakes the replicas, in a transaction that waits for no disk."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -8,17 +8,34 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
+from relay.database.store.repair import unblock_stranded
+from relay.maintenance.replay import Replayer
+from relay.maintenance.routing import Router
 from relay.model.delivery import Settlement
+from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
+from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
 from tests.conftest import POOLER, Connection
-from tests.integration.database.jobs import Jobs, claim, dead, done
+from tests.integration.database.jobs import Jobs, claim, dead, done, release, settled_ids
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
+
+# A deferred trigger fires at the commit, so its NOTIFY follows all others of its transaction.
+MARK_COMMITS = """
+CREATE FUNCTION public.mark_commit() RETURNS trigger LANGUAGE plpgsql
+    AS $$ BEGIN NOTIFY outbox, 'commit'; RETURN NULL; END $$;
+CREATE CONSTRAINT TRIGGER mark_commit AFTER UPDATE ON outbox.job
+    INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.mark_commit();
+CREATE CONSTRAINT TRIGGER mark_commit AFTER INSERT OR UPDATE ON outbox.destination
+    INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.mark_commit();
+CREATE CONSTRAINT TRIGGER mark_commit AFTER INSERT OR UPDATE OF stopped_at ON outbox.replay
+    INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.mark_commit()
+"""
 
 
 @pytest.fixture
@@ -27,21 +44,31 @@ async def operator(open_database: Callable[..., Awaitable[Database]]) -> Databas
     return await open_database("operator")
 
 
-@pytest.fixture
-async def wakes(connection: Connection) -> Callable[[Awaitable[Any]], Awaitable[bool]]:
-    """Returns whether an action sends a NOTIFY for the destination `a`."""
-    await connection.execute("LISTEN outbox")
+Wakes = Callable[..., Awaitable[bool]]
 
-    async def wakes_(action: Awaitable[Any]) -> bool:
+
+@pytest.fixture
+async def wakes(connection: Connection) -> AsyncIterator[Wakes]:
+    """Returns whether an action sends a NOTIFY with a payload, by default for the destination `a`.
+
+    It fails if the transaction of that NOTIFY has changed a row, unless that is allowed by `with_change`.
+    """
+    await connection.execute(MARK_COMMITS)
+
+    async def wakes_(action: Awaitable[Any], payload: str = "a", *, with_change: bool = False) -> bool:
+        await connection.execute("LISTEN outbox")
         await action
         await connection.execute("NOTIFY outbox, 'the end'")
-        heard = [each.payload async for each in connection.notifies(timeout=20, stop_after=1)]
-        return heard[0] == "a"
+        heard: list[str] = []
+        while "the end" not in heard:
+            heard += [each.payload async for each in connection.notifies(timeout=20, stop_after=1)]
+        await connection.execute("UNLISTEN outbox")
+        if payload in heard and not with_change:
+            assert "commit" not in heard[heard.index(payload) :], "the NOTIFY was sent before the change was committed"
+        return payload in heard
 
-    return wakes_
-
-
-Wakes = Callable[[Awaitable[Any]], Awaitable[bool]]
+    yield wakes_
+    await connection.execute("DROP FUNCTION public.mark_commit CASCADE")
 
 
 async def test_a_released_job_wakes_them(wakes: Wakes, store: Store, jobs: Jobs) -> None:
@@ -81,7 +108,12 @@ async def test_a_cancel_that_unblocks_a_lane_wakes_them(
 
 
 async def test_a_resume_wakes_them(wakes: Wakes, operator: Database) -> None:
+    await Destinations(operator).pause("a", why="a test")
     assert await wakes(Destinations(operator).resume("a"))
+
+
+async def test_the_end_of_all_waits_wakes_their_beat(wakes: Wakes, operator: Database) -> None:
+    assert await wakes(Destinations(operator).resume("a", now=True), Command.RESUME)
 
 
 async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Database, connection: Connection) -> None:
@@ -89,7 +121,7 @@ async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Dat
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
     )
-    assert await wakes(fleet.beat({}, idle=False))
+    assert await wakes(fleet.beat({}, idle=False), with_change=True)
     assert not await wakes(fleet.beat({}, idle=False))
 
 
@@ -98,3 +130,44 @@ async def test_a_route_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) 
     assert not await wakes(route(operator, Routed(dry_run=False), actor="ada"))
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{*}')")
     assert await wakes(route(operator, Routed(dry_run=False), actor="ada"))
+
+
+async def test_a_late_routing_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+    unrouted = await jobs.add(destination=None)
+    await jobs.connection.execute("INSERT INTO outbox.routing_failure (job_id) VALUES (%s)", [unrouted])
+    await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{*}')")
+    assert await wakes(Router(operator, actor="one").step())
+
+
+async def test_the_repair_of_a_lane_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+    await jobs.change(await jobs.add("lane"), "status = 'blocked'")
+    assert await wakes(unblock_stranded(operator, [("a", "lane")]))
+
+
+async def test_a_replay_wakes_them_at_its_start_its_steps_and_its_stop(
+    wakes: Wakes, store: Store, jobs: Jobs, operator: Database
+) -> None:
+    await jobs.add()
+    await store.settle([done(job) for job in await claim(store)])
+    replays, replayer, everything = (
+        Replays(operator, actor="ada", configured=["a"]),
+        Replayer(operator),
+        Selection(destination="a"),
+    )
+    assert await wakes(
+        replays.start(await replays.plan(everything), everything, rate_per_s=1, why=None), Command.REPLAY
+    )
+    await replayer.step()
+    assert await wakes(replayer.step(), Command.SCOUT)
+    assert await wakes(replays.stop(await jobs.value("SELECT id FROM outbox.replay"), why=None), Command.REPLAY)
+
+
+async def test_a_notify_that_fails_does_not_fail_the_change(store: Store, jobs: Jobs) -> None:
+    await jobs.add()
+    [job] = await claim(store)
+    await jobs.connection.execute("REVOKE EXECUTE ON FUNCTION pg_notify FROM PUBLIC")
+    try:
+        assert settled_ids(await store.settle([release(job)])) == {job.id}
+    finally:
+        await jobs.connection.execute("GRANT EXECUTE ON FUNCTION pg_notify TO PUBLIC")
+    assert await jobs.statuses(job.id) == ["pending"]

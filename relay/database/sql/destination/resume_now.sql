@@ -1,5 +1,5 @@
 -- Makes every replica send to a destination at once: it ends the waits of their circuit breakers and of a Retry-After
--- (beat.sql). Records the operation. The NOTIFY makes replicas read this without waiting for their next beat.
+-- (beat.sql). Records the operation. wake.sql follows, so that replicas read this before their next beat.
 --
 -- locks   the destination's row.
 -- index   destination_pkey.
@@ -8,10 +8,7 @@ WITH resumed AS (
     VALUES (%(name)s, now())
         ON CONFLICT (name) DO UPDATE SET resumed_at = excluded.resumed_at
     RETURNING d.name
-),
-recorded AS (
-    INSERT INTO outbox.operation (actor, verb, destination, detail)
-    SELECT %(actor)s::text, 'resume', r.name, jsonb_strip_nulls(jsonb_build_object('now', true, 'why', %(why)s::text))
-      FROM resumed r
 )
-SELECT pg_notify('outbox', 'resume now') FROM resumed r
+INSERT INTO outbox.operation (actor, verb, destination, detail)
+SELECT %(actor)s::text, 'resume', r.name, jsonb_strip_nulls(jsonb_build_object('now', true, 'why', %(why)s::text))
+  FROM resumed r

@@ -1,5 +1,5 @@
--- Routes the first `width` jobs of outbox.routing_failure, records the operations, and wakes the replicas (wake.sql).
--- Returns one row: how many jobs were found, how many of them are resolved, and the ids of those that were routed.
+-- Routes the first `width` jobs of outbox.routing_failure, and records the operations. Returns one row: how many jobs
+-- were found, how many of them are resolved, and the ids and the destinations of those that were routed.
 --
 -- A job is resolved, and its row in routing_failure deleted, once it is routed, has no subscriber, or was routed or
 -- cancelled by an operator. A job stays in two cases, and the later jobs of its entity stay with it, since their copies
@@ -57,5 +57,4 @@ forgotten AS (
 SELECT (SELECT count(*) FROM failure) AS found,
        (SELECT cardinality(s.ids) FROM resolved s) AS resolved,
        ARRAY(SELECT r.id FROM routed r ORDER BY r.id) AS routed,
-       (SELECT count(pg_notify('outbox', d.name))
-          FROM (SELECT DISTINCT unnest(r.destinations) AS name FROM routed r) d) AS woken
+       ARRAY(SELECT DISTINCT unnest(r.destinations) FROM routed r) AS destinations
