@@ -231,6 +231,9 @@ https: $(READY) ## measure what HTTPS costs, and check that a storm of handshake
 replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)
 
+harmless: $(READY) ## check that producers with slow commits wait for no lock of the relay, whatever it does; QUICK=1 JSON=1 ONLY=snapshot
+	@$(BIN)/python -m tests.stress.harmless $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
+
 capture: $(READY) ## check a receiver's copy of captured tables under random writes, and measure what a capture costs; QUICK=1 JSON=1 SEED= ONLY=cost MAJORS=
 	@$(if $(QUICK)$(ONLY),,$(BIN)/pytest -q tests/stress/capture)
 	@$(BIN)/python -m tests.stress.capture $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(SEED),--seed $(SEED)) \

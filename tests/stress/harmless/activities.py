@@ -1,0 +1,200 @@
+"""What the relay does beside the producers. Each activity fails unless it has done its work."""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, LiteralString, NamedTuple
+
+from psycopg import AsyncConnection
+
+from tests.conftest import Connection
+from tests.stress.harmless.producers import ORDERS
+from tests.support.program import Program
+from tests.support.table import value
+
+_PATIENCE_S = 600
+_POLL_S = 0.25
+_QUIET_S = 5
+_REPEATS = 3
+
+# Jobs of the producers' own entities, with the keys that producers use. Those that are past retention have finished in
+# one burst, which makes a replica delete at its highest pace.
+_SEED = f"""
+INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, tenant, payload, status, holds_lane, claims,
+                        created_at, run_at, finished_at)
+SELECT %(destination)s, %(topic)s, %(entity)s || n %% %(entities)s, 'key-' || n %% {ORDERS}, %(tenant)s,
+       to_json(repeat('x', 498)), %(status)s, %(status)s IN ('pending', 'blocked'), 1,
+       now() - %(age)s::interval, now() + %(due_in)s::interval,
+       CASE WHEN %(status)s IN ('done', 'dead') THEN now() - %(age)s::interval + n * interval '10 us' END
+  FROM generate_series(1, %(jobs)s) n
+"""  # noqa: S608 - a constant
+_USUAL = {
+    "destination": "billing",
+    "topic": "order.seeded",
+    "entity": "order-",
+    "entities": ORDERS,
+    "tenant": None,
+    "status": "done",
+    "age": "1 h",
+    "due_in": "-1 h",
+}
+
+
+@dataclass(frozen=True)
+class Site:
+    """A database with its configuration, and how many `rows` the activity works on."""
+
+    dsn: str
+    connection: Connection
+    program: Program
+    rows: int
+
+    async def seed(self, jobs: int, **columns: object) -> None:
+        """Inserts jobs of an earlier time."""
+        async with self.connection.transaction():
+            # The trigger of producers would take most of the time.
+            await self.connection.execute("SET LOCAL session_replication_role = replica")
+            await self.connection.execute(_SEED.encode(), {**_USUAL, **columns, "jobs": jobs})
+
+    async def command(self, line: str, *, codes: tuple[int, ...] = (0,)) -> Any:
+        """Runs a command of the relay, and returns the last line of its JSON."""
+        done = await self.program.run(*line.split(), "--json")
+        assert done.code in codes, done
+        return json.loads(done.output.splitlines()[-1])
+
+    async def until(self, query: LiteralString, *parameters: object) -> None:
+        """Waits until the query is true. It asks rarely, since the query may be slow."""
+        async with asyncio.timeout(_PATIENCE_S):
+            while not await value(self.connection, query, *parameters):
+                await asyncio.sleep(_POLL_S)
+
+
+class Activity(NamedTuple):
+    """`prepare` runs before the replica and the producers start. The short form has a fifth of the `rows`."""
+
+    rows: int
+    prepare: Callable[[Site], Awaitable[None]]
+    run: Callable[[Site], Awaitable[None]]
+
+
+async def _nothing(_: Site) -> None:
+    pass
+
+
+async def _quiet(_: Site) -> None:
+    await asyncio.sleep(_QUIET_S)
+
+
+async def _delivered(site: Site) -> None:
+    await site.seed(site.rows)
+
+
+async def _waiting(site: Site) -> None:
+    await site.seed(site.rows, status="pending")
+
+
+async def _drain(site: Site) -> None:
+    await site.until(
+        "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE holds_lane AND entity_key IS NOT NULL AND id <= %s)", site.rows
+    )
+
+
+async def _past_retention(site: Site) -> None:
+    await site.seed(site.rows, age="2 days")
+
+
+async def _retain(site: Site) -> None:
+    await site.until(
+        "SELECT min(finished_at) > now() - interval '1 day' FROM outbox.job WHERE status IN ('done', 'discarded')"
+    )
+
+
+async def _of_every_kind(site: Site) -> None:
+    await site.seed(site.rows // 2)
+    await site.seed(site.rows // 4, status="dead")
+    await site.seed(site.rows // 4, status="pending", entity="later-", entities=site.rows, due_in="1 h")
+
+
+async def _status(site: Site) -> None:
+    for _ in range(_REPEATS):
+        await site.command("status", codes=(0, 1))
+
+
+async def _check(site: Site) -> None:
+    for line in ("check", "check --schema") * _REPEATS:
+        await site.command(line, codes=(0, 1))
+
+
+async def _replay(site: Site) -> None:
+    await site.command("replay --destination billing --topic order.seeded --rate 5000 --yes --why test")
+    await site.until("SELECT ended_at IS NOT NULL FROM outbox.replay")
+    assert await value(site.connection, "SELECT delivered FROM outbox.replay") == site.rows
+
+
+async def _backfill(site: Site) -> None:
+    assert (await site.command("backfill archive --from billing --why test"))["copied"] >= site.rows
+
+
+async def _snapshot(site: Site) -> None:
+    assert (await site.command("capture snapshot product --user shop"))["sent"] == site.rows
+
+
+async def _scheduled_holders(site: Site) -> None:
+    """A job waits behind each one, so every batch of the cancel makes jobs due."""
+    await site.seed(site.rows, status="pending", entities=site.rows, due_in="1 h")
+    await site.seed(site.rows, status="blocked", entities=site.rows, topic="order.next")
+
+
+async def _cancel(site: Site) -> None:
+    report = await site.command("job cancel --destination billing --topic order.seeded --yes --why test")
+    assert report["changed"] == site.rows
+
+
+async def _dead(site: Site) -> None:
+    await site.seed(site.rows, status="dead")
+
+
+async def _redrive(site: Site) -> None:
+    assert (await site.command("dead redrive --destination billing --force --yes --why test"))["changed"] == site.rows
+
+
+async def _personal(site: Site) -> None:
+    endpoint = await value(site.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'tenant-0'")
+    await site.seed(site.rows // 2, entities=1)
+    await site.seed(site.rows // 2, destination=endpoint, tenant="tenant-0")
+
+
+async def _erase(site: Site) -> None:
+    # The producers go on with this entity and this tenant, so a running job may be left, with the exit code 5.
+    report = await site.command("job erase --entity order-0 --discard --yes --why test", codes=(0, 5))
+    tenant = await site.command("endpoint erase-tenant tenant-0 --yes --why test", codes=(0, 5))
+    assert report["changed"] + tenant["deleted"] >= site.rows
+
+
+async def _planted(site: Site) -> None:
+    """Does under the relay's name what the relay must not: it locks the table, and commits a change with a NOTIFY."""
+    async with await AsyncConnection.connect(site.dsn, application_name="relay planted") as connection:
+        for _ in range(50):
+            await connection.execute("LOCK TABLE outbox.job IN SHARE MODE; SELECT pg_sleep(0.02)")
+            await connection.commit()
+            await connection.execute("UPDATE outbox.destination SET topics = topics; NOTIFY outbox")
+            await connection.commit()
+
+
+#: The activity that must break the bounds.
+PLANTED = "planted"
+ACTIVITIES: Mapping[str, Activity] = {
+    PLANTED: Activity(0, _nothing, _planted),
+    "quiet": Activity(0, _nothing, _quiet),
+    "backlog": Activity(50_000, _waiting, _drain),
+    "retention": Activity(1_000_000, _past_retention, _retain),
+    "status": Activity(200_000, _of_every_kind, _status),
+    "check": Activity(200_000, _of_every_kind, _check),
+    "replay": Activity(25_000, _delivered, _replay),
+    "backfill": Activity(100_000, _delivered, _backfill),
+    "snapshot": Activity(25_000, _nothing, _snapshot),
+    "cancel": Activity(25_000, _scheduled_holders, _cancel),
+    "redrive": Activity(25_000, _dead, _redrive),
+    "erasure": Activity(50_000, _personal, _erase),
+}

@@ -1,0 +1,35 @@
+-- One look at the relay's sessions, and at the application's sessions that wait for somebody else.
+--
+-- pg_locks is read once, so that a waiter and its holder are of the same moment. pg_blocking_pids alone would also name
+-- those who only wait further ahead.
+WITH locks AS MATERIALIZED (
+    SELECT l.*, (l.locktype, l.database, l.relation, l.page, l.tuple, l.virtualxid, l.transactionid, l.classid, l.objid,
+                 l.objsubid)::text AS tag,
+           l.locktype = 'object' AND l.classid = 'pg_database'::regclass AND l.objid = 0 AS of_notify
+      FROM pg_locks l
+),
+sessions AS MATERIALIZED (
+    SELECT a.*, coalesce(nullif(a.application_name, ''), a.backend_type) AS name,
+           a.application_name LIKE 'relay%' AS of_relay
+      FROM pg_stat_activity a
+     WHERE a.datname = current_database()
+)
+SELECT ARRAY(SELECT DISTINCT ARRAY[waiter.name, CASE WHEN w.of_notify THEN 'notify' ELSE w.locktype END, holder.name]
+               FROM locks w
+               JOIN locks h ON h.tag = w.tag AND h.granted
+               JOIN sessions waiter ON waiter.pid = w.pid
+               JOIN sessions holder ON holder.pid = h.pid
+              WHERE NOT w.granted AND waiter.usename = 'shop' AND holder.usename IS DISTINCT FROM 'shop'
+                AND h.pid = ANY (pg_blocking_pids(w.pid))) AS waits,
+       -- The triggers read outbox.idle before their NOTIFY, and the lock on that sequence lasts until the commit.
+       (SELECT CASE WHEN bool_or(t.relation = 'outbox.idle'::regclass) THEN 'trigger'
+                    WHEN count(*) > 0 THEN 'change' END
+          FROM locks n
+          JOIN sessions s ON s.pid = n.pid AND s.of_relay
+          JOIN locks t ON t.virtualtransaction = n.virtualtransaction AND t.mode = 'RowExclusiveLock'
+         WHERE n.of_notify AND n.granted) AS slow_notify,
+       (SELECT count(*) FROM sessions s WHERE s.of_relay AND s.backend_type = 'client backend') AS connections,
+       -- An idle session reads a NOTIFY in a transaction that seems to have begun with its last statement.
+       (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(s.xact_start)), 0)::float8
+          FROM sessions s
+         WHERE s.of_relay AND s.state <> 'idle') AS oldest_s

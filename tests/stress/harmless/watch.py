@@ -1,0 +1,93 @@
+"""Observes an activity from two sides: samples of the server's locks and sessions, and its log for what they miss."""
+
+import asyncio
+import json
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from tests.conftest import Connection
+from tests.stress.harmless.bounds import Observed, Wait
+from tests.stress.harmless.producers import SHOP
+from tests.support.table import value
+
+#: The server's settings that `Watch` needs. It also needs a tiny deadlock_timeout in the application's sessions.
+LOGGING = {
+    "logging_collector": "on",
+    "log_destination": "jsonlog",
+    "log_filename": "server.log",
+    "log_rotation_age": "0",
+    "log_rotation_size": "0",
+    "log_connections": "on",
+    "log_lock_waits": "on",
+    "log_temp_files": "0",
+}
+_SAMPLE = (Path(__file__).parent / "sample.sql").read_bytes()
+_PAUSE_S = 0.02
+_END = "the activity has ended"
+_CONNECTED = re.compile(r"connection authorized: .* application_name=(.*)")
+_WAITING = re.compile(r"process \d+ still waiting for \w+ on (.*) after")
+_ACQUIRED = re.compile(r"process \d+ acquired .* after ([\d.]+) ms")
+_HOLDERS = re.compile(r"holding the lock: ([\d, ]*)\.")
+_TEMPORARY = re.compile(r"temporary file: .* size (\d+)")
+# How the log begins the description of a lock, and the lock's type in sample.sql.
+_LOCKS = {"object 0 of class 1262": "notify", "extension": "extend", "transaction": "transactionid"}
+
+
+class Watch:
+    """Fills `observed` between `run` and `stop`. `home` is the server's data directory."""
+
+    def __init__(self, connection: Connection, home: Path) -> None:
+        self.observed = Observed()
+        self._connection = connection
+        self._log = home / "log/server.json"
+        self._stopped = False
+
+    async def run(self) -> None:
+        """Samples until `stop`, and then reads the log."""
+        observed, start = self.observed, self._log.stat().st_size
+        lsn = await value(self._connection, "SELECT pg_current_wal_insert_lsn()")
+        while not self._stopped:
+            [(waits, slow_notify, connections, oldest_s)] = await (await self._connection.execute(_SAMPLE)).fetchall()
+            observed.samples += 1
+            observed.sampled.update(Wait(*each) for each in waits)
+            observed.notify_in_change += slow_notify == "change"
+            observed.notify_in_trigger += slow_notify == "trigger"
+            observed.connections = max(observed.connections, connections)
+            observed.oldest_s = max(observed.oldest_s, oldest_s)
+            await asyncio.sleep(_PAUSE_S)
+        observed.wal_bytes = int(await value(self._connection, "SELECT pg_current_wal_insert_lsn() - %s::pg_lsn", lsn))
+        read_log(await self._entries(start), observed)
+
+    def stop(self) -> None:
+        """Ends `run`."""
+        self._stopped = True
+
+    async def _entries(self, start: int) -> list[dict[str, Any]]:
+        """Returns the log from an offset up to now. Another process writes it, so a marker shows its end."""
+        await self._connection.execute(f"DO $$ BEGIN RAISE LOG '{_END}'; END $$".encode())
+        while _END.encode() not in (written := self._log.read_bytes()[start:]):
+            await asyncio.sleep(_PAUSE_S)
+        return [json.loads(line) for line in written[: written.index(_END.encode())].splitlines()[:-1]]
+
+
+def read_log(entries: Iterable[Mapping[str, Any]], observed: Observed) -> None:
+    """Adds the application's waits for others, and the relay's temporary files. The log must have every login."""
+    names: dict[int, str] = {}
+    waiting: dict[int, list[Wait]] = {}
+    for entry in entries:
+        pid, name, message = entry["pid"], entry.get("application_name", ""), entry["message"]
+        if found := _CONNECTED.match(message):
+            names[pid] = found[1]
+        elif (found := _TEMPORARY.match(message)) and name.startswith("relay"):
+            observed.temporary_bytes += int(found[1])
+        elif (found := _WAITING.match(message)) and name.startswith(SHOP):
+            lock = next((lock for words, lock in _LOCKS.items() if found[1].startswith(words)), found[1].split()[0])
+            [pids] = _HOLDERS.findall(entry["detail"])
+            # Only the server's own processes have no login.
+            holders = {names.get(int(each), "autovacuum worker") for each in re.findall(r"\d+", pids)}
+            waiting[pid] = [Wait(name, lock, holder) for holder in holders if not holder.startswith(SHOP)]
+        elif found := _ACQUIRED.match(message):
+            for wait in waiting.pop(pid, ()):
+                observed.logged_ms[wait].append(float(found[1]))
