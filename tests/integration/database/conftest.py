@@ -13,6 +13,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.jobs import Store
 from tests.conftest import POOLER, Connection
 from tests.integration.database.jobs import LEASE_S, Jobs
+from tests.support.wakes import wakes  # noqa: F401 - a fixture
 
 # Defaults that an administrator may have set for a role.
 ROLES: dict[str, dict[str, str]] = {

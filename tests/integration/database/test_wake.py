@@ -1,7 +1,6 @@
 """Whatever makes jobs due without an INSERT wakes the replicas, in a transaction that waits for no disk."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any
+from collections.abc import Awaitable, Callable
 
 import pytest
 
@@ -22,53 +21,15 @@ from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
 from tests.conftest import POOLER, Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, release, settled_ids
+from tests.support.wakes import Wakes
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
-
-# A deferred trigger fires at the commit, so its NOTIFY follows all others of its transaction.
-MARK_COMMITS = """
-CREATE FUNCTION public.mark_commit() RETURNS trigger LANGUAGE plpgsql
-    AS $$ BEGIN NOTIFY outbox, 'commit'; RETURN NULL; END $$;
-CREATE CONSTRAINT TRIGGER mark_commit AFTER UPDATE ON outbox.job
-    INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.mark_commit();
-CREATE CONSTRAINT TRIGGER mark_commit AFTER INSERT OR UPDATE ON outbox.destination
-    INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.mark_commit();
-CREATE CONSTRAINT TRIGGER mark_commit AFTER INSERT OR UPDATE OF stopped_at ON outbox.replay
-    INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.mark_commit()
-"""
 
 
 @pytest.fixture
 async def operator(open_database: Callable[..., Awaitable[Database]]) -> Database:
     """The connections of an operator's command."""
     return await open_database("operator")
-
-
-Wakes = Callable[..., Awaitable[bool]]
-
-
-@pytest.fixture
-async def wakes(connection: Connection) -> AsyncIterator[Wakes]:
-    """Returns whether an action sends a NOTIFY with a payload, by default for the destination `a`.
-
-    It fails if the transaction of that NOTIFY has changed a row, unless that is allowed by `with_change`.
-    """
-    await connection.execute(MARK_COMMITS)
-
-    async def wakes_(action: Awaitable[Any], payload: str = "a", *, with_change: bool = False) -> bool:
-        await connection.execute("LISTEN outbox")
-        await action
-        await connection.execute("NOTIFY outbox, 'the end'")
-        heard: list[str] = []
-        while "the end" not in heard:
-            heard += [each.payload async for each in connection.notifies(timeout=20, stop_after=1)]
-        await connection.execute("UNLISTEN outbox")
-        if payload in heard and not with_change:
-            assert "commit" not in heard[heard.index(payload) :], "the NOTIFY was sent before the change was committed"
-        return payload in heard
-
-    yield wakes_
-    await connection.execute("DROP FUNCTION public.mark_commit CASCADE")
 
 
 async def test_a_released_job_wakes_them(wakes: Wakes, store: Store, jobs: Jobs) -> None:

@@ -20,6 +20,7 @@ from tests.integration.tenants.policy import POLICY
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
 from tests.support.names import names  # noqa: F401 - a fixture
 from tests.support.replica import Installation
+from tests.support.wakes import wakes  # noqa: F401 - a fixture
 
 # Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
 URL = "http://127.0.0.1:9/hooks/hunter2-path?token=hunter2-query"
