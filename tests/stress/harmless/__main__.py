@@ -6,7 +6,7 @@ bound of `bounds.py`, or if the faults of the activity `planted` are not both fo
 - `commits`, `p99_ms`: the producers' transactions, and how long they took
 - `waits`: for each stated bound, how often a producer waited a millisecond or more, and the longest wait in ms
 - `notify_share`: the share of the samples in which the relay held the NOTIFY lock through a slow commit
-- `connections`, `oldest_s`: the most connections of the relay, and the age of its oldest transaction
+- `connections`, `oldest_s`: the most connections of the relay, and the age of its `oldest` transaction
 - `wal_mb`: the write-ahead log of the whole server; `temporary_mb`: the relay's temporary files
 """
 
@@ -105,6 +105,7 @@ def _figures(observed: Observed) -> dict[str, Any]:
         "notify_share": round((observed.notify_in_change + observed.notify_in_trigger) / observed.samples, 3),
         "connections": observed.connections,
         "oldest_s": round(observed.oldest_s, 2),
+        "oldest": observed.oldest_doing,
         "wal_mb": round(observed.wal_bytes / 1e6, 1),
         "temporary_mb": round(observed.temporary_bytes / 1e6, 1),
     }
@@ -124,7 +125,7 @@ async def _run(sandbox: Sandbox, postgres: Postgres, url: str, names: list[str],
         for name in names:
             rows = ACTIVITIES[name].rows // (_QUICK_DIVISOR if quick else 1)
             found[name] = figures = await _observe(sandbox, postgres, url, name, rows)
-            print(f"{name:10}", *(f"{key}={value}" for key, value in figures.items() if key != "broken"))
+            print(f"{name:10}", *(f"{key}={value}" for key, value in figures.items() if key not in {"broken", "oldest"}))
             for sentence in figures["broken"]:
                 print(f"{'':10}", "found, as it must be:" if name == PLANTED else "BROKEN:", sentence)
             sys.stdout.flush()

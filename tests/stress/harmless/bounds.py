@@ -36,6 +36,7 @@ class Observed:
     notify_in_trigger: int = 0
     connections: int = 0
     oldest_s: float = 0.0
+    oldest_doing: str = ""
     wal_bytes: int = 0
     temporary_bytes: int = 0
 
@@ -70,7 +71,7 @@ def broken(observed: Observed, *, commit_ms: float) -> list[str]:
     if observed.connections > _MOST_CONNECTIONS:
         found.append(f"the relay had {observed.connections} connections")
     if observed.oldest_s > _OLDEST_S:
-        found.append(f"a transaction of the relay was open for {observed.oldest_s:.1f} s")
+        found.append(f"a transaction of the relay was open for {observed.oldest_s:.1f} s: {observed.oldest_doing}")
     if observed.temporary_bytes:
         found.append(f"the relay wrote {observed.temporary_bytes} bytes of temporary files")
     return found

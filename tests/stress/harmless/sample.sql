@@ -13,6 +13,15 @@ sessions AS MATERIALIZED (
            a.application_name LIKE 'relay%' AS of_relay
       FROM pg_stat_activity a
      WHERE a.datname = current_database()
+),
+-- An idle session reads a NOTIFY in a transaction that seems to have begun with its last statement.
+oldest AS (
+    SELECT extract(epoch FROM clock_timestamp() - s.xact_start)::float8 AS age_s,
+           concat_ws(', ', s.name, s.wait_event, left(split_part(s.query, E'\n', 1), 60)) AS doing
+      FROM sessions s
+     WHERE s.of_relay AND s.state <> 'idle' AND s.xact_start IS NOT NULL
+     ORDER BY s.xact_start
+     LIMIT 1
 )
 SELECT ARRAY(SELECT DISTINCT ARRAY[waiter.name, CASE WHEN w.of_notify THEN 'notify' ELSE w.locktype END, holder.name]
                FROM locks w
@@ -29,7 +38,5 @@ SELECT ARRAY(SELECT DISTINCT ARRAY[waiter.name, CASE WHEN w.of_notify THEN 'noti
           JOIN locks t ON t.virtualtransaction = n.virtualtransaction AND t.mode = 'RowExclusiveLock'
          WHERE n.of_notify AND n.granted) AS slow_notify,
        (SELECT count(*) FROM sessions s WHERE s.of_relay AND s.backend_type = 'client backend') AS connections,
-       -- An idle session reads a NOTIFY in a transaction that seems to have begun with its last statement.
-       (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(s.xact_start)), 0)::float8
-          FROM sessions s
-         WHERE s.of_relay AND s.state <> 'idle') AS oldest_s
+       coalesce((SELECT o.age_s FROM oldest o), 0) AS oldest_s,
+       (SELECT o.doing FROM oldest o) AS oldest_doing

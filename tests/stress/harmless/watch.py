@@ -49,13 +49,15 @@ class Watch:
         observed, start = self.observed, self._log.stat().st_size
         lsn = await value(self._connection, "SELECT pg_current_wal_insert_lsn()")
         while not self._stopped:
-            [(waits, slow_notify, connections, oldest_s)] = await (await self._connection.execute(_SAMPLE)).fetchall()
+            cursor = await self._connection.execute(_SAMPLE)
+            [(waits, slow_notify, connections, oldest_s, doing)] = await cursor.fetchall()
             observed.samples += 1
             observed.sampled.update(Wait(*each) for each in waits)
             observed.notify_in_change += slow_notify == "change"
             observed.notify_in_trigger += slow_notify == "trigger"
             observed.connections = max(observed.connections, connections)
-            observed.oldest_s = max(observed.oldest_s, oldest_s)
+            if oldest_s > observed.oldest_s:
+                observed.oldest_s, observed.oldest_doing = oldest_s, doing
             await asyncio.sleep(_PAUSE_S)
         observed.wal_bytes = int(await value(self._connection, "SELECT pg_current_wal_insert_lsn() - %s::pg_lsn", lsn))
         read_log(await self._entries(start), observed)
