@@ -125,7 +125,9 @@ async def _run(sandbox: Sandbox, postgres: Postgres, url: str, names: list[str],
         for name in names:
             rows = ACTIVITIES[name].rows // (_QUICK_DIVISOR if quick else 1)
             found[name] = figures = await _observe(sandbox, postgres, url, name, rows)
-            print(f"{name:10}", *(f"{key}={value}" for key, value in figures.items() if key not in {"broken", "oldest"}))
+            print(
+                f"{name:10}", *(f"{key}={value}" for key, value in figures.items() if key not in {"broken", "oldest"})
+            )
             for sentence in figures["broken"]:
                 print(f"{'':10}", "found, as it must be:" if name == PLANTED else "BROKEN:", sentence)
             sys.stdout.flush()
