@@ -27,7 +27,6 @@ _WIDTH = 10_000
 # How many replays are listed, and refused entities named.
 _LISTED = 100
 _NAMED = 5
-# Wakes the replicas' loop `replay`.
 
 State = Literal["collecting", "sending", "stopping", "stopped", "done"]
 

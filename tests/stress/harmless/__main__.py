@@ -90,7 +90,7 @@ async def _observe(sandbox: Sandbox, postgres: Postgres, url: str, name: str, ro
     assert producers.took_ms.keys() == PRODUCERS.keys()
     took_ms = [ms for each in producers.took_ms.values() for ms in each]
     commits = {"commits": len(took_ms), "p99_ms": round(p99(took_ms))}
-    # This producer may wait for no row of the relay, so its time is that of the disk.
+    # This producer may wait for no row of the relay, so its time is that of a commit.
     sentences = broken(watch.observed, commit_ms=max(producers.took_ms["ordered"]))
     return {"rows": rows, "seconds": round(took_s, 1), **commits, **_figures(watch.observed), "broken": sentences}
 

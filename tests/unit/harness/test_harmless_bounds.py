@@ -38,7 +38,9 @@ def logged(waiter: str, lock: str, holder: str, ms: float) -> list[str]:
         ("shop ordered", "advisory lock [6,1,2,1]", "relay one", 2, False),
     ],
 )
-def test_a_logged_wait_needs_a_stated_bound(waiter: str, lock: str, holder: str, ms: float, is_allowed: bool) -> None:
+def test_a_logged_wait_needs_a_stated_bound(
+    waiter: str, lock: str, holder: str, ms: float, *, is_allowed: bool
+) -> None:
     assert (logged(waiter, lock, holder, ms) == []) == is_allowed
 
 
