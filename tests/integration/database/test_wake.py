@@ -1,22 +1,27 @@
-"""Every transaction that makes jobs due without an INSERT wakes the replicas."""
+"""Whatever makes jobs due without an INSERT wakes the replicas, in a transaction that waits for no disk."""
 
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.store.fleet import Fleet
 from relay.database.store.jobs import Store
+from relay.database.store.repair import unblock_stranded
+from relay.maintenance.replay import Replayer
+from relay.maintenance.routing import Router
 from relay.model.delivery import Settlement
+from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
+from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
 from tests.conftest import POOLER, Connection
-from tests.integration.database.jobs import Jobs, claim, dead, done
+from tests.integration.database.jobs import Jobs, claim, dead, done, release, settled_ids
+from tests.support.wakes import Wakes
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
 
@@ -25,23 +30,6 @@ pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mo
 async def operator(open_database: Callable[..., Awaitable[Database]]) -> Database:
     """The connections of an operator's command."""
     return await open_database("operator")
-
-
-@pytest.fixture
-async def wakes(connection: Connection) -> Callable[[Awaitable[Any]], Awaitable[bool]]:
-    """Returns whether an action sends a NOTIFY for the destination `a`."""
-    await connection.execute("LISTEN outbox")
-
-    async def wakes_(action: Awaitable[Any]) -> bool:
-        await action
-        await connection.execute("NOTIFY outbox, 'the end'")
-        heard = [each.payload async for each in connection.notifies(timeout=20, stop_after=1)]
-        return heard[0] == "a"
-
-    return wakes_
-
-
-Wakes = Callable[[Awaitable[Any]], Awaitable[bool]]
 
 
 async def test_a_released_job_wakes_them(wakes: Wakes, store: Store, jobs: Jobs) -> None:
@@ -81,7 +69,12 @@ async def test_a_cancel_that_unblocks_a_lane_wakes_them(
 
 
 async def test_a_resume_wakes_them(wakes: Wakes, operator: Database) -> None:
+    await Destinations(operator).pause("a", why="a test")
     assert await wakes(Destinations(operator).resume("a"))
+
+
+async def test_the_end_of_all_waits_wakes_their_beat(wakes: Wakes, operator: Database) -> None:
+    assert await wakes(Destinations(operator).resume("a", now=True), Command.RESUME)
 
 
 async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Database, connection: Connection) -> None:
@@ -89,7 +82,7 @@ async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Dat
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
     )
-    assert await wakes(fleet.beat({}, idle=False))
+    assert await wakes(fleet.beat({}, idle=False), with_change=True)
     assert not await wakes(fleet.beat({}, idle=False))
 
 
@@ -98,3 +91,44 @@ async def test_a_route_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) 
     assert not await wakes(route(operator, Routed(dry_run=False), actor="ada"))
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{*}')")
     assert await wakes(route(operator, Routed(dry_run=False), actor="ada"))
+
+
+async def test_a_late_routing_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+    unrouted = await jobs.add(destination=None)
+    await jobs.connection.execute("INSERT INTO outbox.routing_failure (job_id) VALUES (%s)", [unrouted])
+    await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{*}')")
+    assert await wakes(Router(operator, actor="one").step())
+
+
+async def test_the_repair_of_a_lane_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+    await jobs.change(await jobs.add("lane"), "status = 'blocked'")
+    assert await wakes(unblock_stranded(operator, [("a", "lane")]))
+
+
+async def test_a_replay_wakes_them_at_its_start_its_steps_and_its_stop(
+    wakes: Wakes, store: Store, jobs: Jobs, operator: Database
+) -> None:
+    await jobs.add()
+    await store.settle([done(job) for job in await claim(store)])
+    replays, replayer, everything = (
+        Replays(operator, actor="ada", configured=["a"]),
+        Replayer(operator),
+        Selection(destination="a"),
+    )
+    assert await wakes(
+        replays.start(await replays.plan(everything), everything, rate_per_s=1, why=None), Command.REPLAY
+    )
+    await replayer.step()
+    assert await wakes(replayer.step(), Command.SCOUT)
+    assert await wakes(replays.stop(await jobs.value("SELECT id FROM outbox.replay"), why=None), Command.REPLAY)
+
+
+async def test_a_notify_that_fails_does_not_fail_the_change(store: Store, jobs: Jobs) -> None:
+    await jobs.add()
+    [job] = await claim(store)
+    await jobs.connection.execute("REVOKE EXECUTE ON FUNCTION pg_notify FROM PUBLIC")
+    try:
+        assert settled_ids(await store.settle([release(job)])) == {job.id}
+    finally:
+        await jobs.connection.execute("GRANT EXECUTE ON FUNCTION pg_notify TO PUBLIC")
+    assert await jobs.statuses(job.id) == ["pending"]
