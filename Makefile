@@ -249,6 +249,9 @@ pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, wi
 
 ### Measurements (tests/bench)
 
+commits: $(READY) ## compare the rate of producers whose commits are slow with their rate without NOTIFY; QUICK=1 JSON=1 ONLY=endpoints
+	@$(BIN)/python -m tests.bench.commits $(if $(QUICK),--turns 1) $(if $(JSON),--json) $(if $(ONLY),--only '$(ONLY)')
+
 lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
 	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
 
