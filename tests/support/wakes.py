@@ -27,11 +27,11 @@ Wakes = Callable[..., Awaitable[bool]]
 async def wakes(connection: Connection) -> AsyncIterator[Wakes]:
     """Returns whether an action sends a NOTIFY with a payload, by default for the destination `a`.
 
-    It fails if the transaction of that NOTIFY has changed a row, unless that is allowed by `with_change`.
+    It fails if the transaction of that NOTIFY has changed a row.
     """
     await connection.execute(_MARK_COMMITS)
 
-    async def wakes_(action: Awaitable[Any], payload: str = "a", *, with_change: bool = False) -> bool:
+    async def wakes_(action: Awaitable[Any], payload: str = "a") -> bool:
         await connection.execute("LISTEN outbox")
         await action
         await connection.execute("NOTIFY outbox, 'the end'")
@@ -39,7 +39,7 @@ async def wakes(connection: Connection) -> AsyncIterator[Wakes]:
         while "the end" not in heard:
             heard += [each.payload async for each in connection.notifies(timeout=20, stop_after=1)]
         await connection.execute("UNLISTEN outbox")
-        if payload in heard and not with_change:
+        if payload in heard:
             assert "commit" not in heard[heard.index(payload) :], "the NOTIFY was sent before the change was committed"
         return payload in heard
 

@@ -9,6 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.database.store.fingerprints import Fingerprints
 from relay.database.store.rows import as_jsonb
+from relay.database.store.wake import wake
 from relay.model.destination import Destination
 from relay.model.fleet import Peer, Reported
 from relay.model.loop import LoopName
@@ -27,7 +28,7 @@ class _BeatRow(NamedTuple):
     held: Mapping[str, float] | None
     held_since: Mapping[str, float] | None
     to_compare: Sequence[str]
-    woken: int
+    unpaused: Sequence[str]
     resumed: Mapping[str, float] | None
     idle: int | None
     routing_failed: bool
@@ -91,6 +92,7 @@ class Fleet:
         self.resumed = (own.resumed or {}) if own else {}
         self.due = own.due if own else []
         self._alone = len(found) < 2
+        await wake(self._database, own.unpaused if own else ())
         return [Peer(row.name, row.knows, row.rate_totals, row.held or {}, row.held_since or {}) for row in found]
 
     async def fingerprint(self, now_epoch_s: float) -> None:

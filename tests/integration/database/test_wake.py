@@ -82,7 +82,7 @@ async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Dat
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
     )
-    assert await wakes(fleet.beat({}, idle=False), with_change=True)
+    assert await wakes(fleet.beat({}, idle=False))
     assert not await wakes(fleet.beat({}, idle=False))
 
 

@@ -11,7 +11,7 @@
 -- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
 -- see relay/database/store/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
 --
--- It also ends the pauses whose time is over (pause_set.sql) and wakes the replicas for these destinations (wake.sql).
+-- It also ends the pauses whose time is over (pause_set.sql) and returns their destinations as `unpaused`.
 -- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql has
 -- work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. They are read here, so that
 -- an idle replica needs no statement for them.
@@ -67,7 +67,7 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
                        SELECT unnest(r.destinations)
                         ORDER BY 1)
        END AS to_compare,
-       (SELECT count(pg_notify('outbox', e.name)) FROM ended e) AS woken,
+       ARRAY(SELECT e.name FROM ended e) AS unpaused,
        (SELECT jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at))
           FROM outbox.destination d
          WHERE d.resumed_at <= now()) AS resumed,
