@@ -28,7 +28,14 @@ async def listening(dsn: str, producers_dsn: str, heard: asyncio.Queue[str]) -> 
     ready, send = asyncio.Queue[bool](), partial(notifications.send_probe, producers_dsn, 30)
     task = asyncio.create_task(
         notifications.listen(
-            dsn, send, 30, "relay listening", max_age_s=3_600, on_ready=ready.put_nowait, on_notify=heard.put_nowait
+            dsn,
+            send,
+            30,
+            "relay listening",
+            max_age_s=3_600,
+            on_ready=ready.put_nowait,
+            on_notify=heard.put_nowait,
+            on_commit=lambda: None,
         )
     )
     yield await ready.get()
