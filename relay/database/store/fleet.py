@@ -127,8 +127,10 @@ class Fleet:
         return [each for each, found in zip(overdue, paused, strict=True) if found]
 
     async def leave(self, *, idle: bool) -> None:
-        """Deletes the row, since this replica starts no more jobs. Lowers the idle flag if this replica was `idle`."""
-        await self._database.transact(("leave", {"name": self.name, "idle": idle}))
+        """Deletes the row, since this replica starts no more jobs. If it was `idle` and the last, lowers the flag."""
+        await self._database.transact(("leave", {"name": self.name}))
+        if idle:
+            await self._database.transact(("leave_idle", {}))
 
     async def leave_state(self, state: Mapping[str, object]) -> None:
         """Leaves the `state` of these destinations behind for later runs, after `leave`."""

@@ -134,7 +134,7 @@ class Store:
         await self.database.transact(("idle", {"idle": idle}))
 
     async def producers(self, *, after_id: int | None) -> Producers:
-        """Returns what producers have done since the highest job id was `after_id`."""
+        """Returns what producers have done since the highest job id was `after_id`, or else in the last second."""
         [row] = await self.database.fetch("producers", {"after_id": after_id})
         return row.into(Producers)
 

@@ -101,7 +101,8 @@ class IdleFlag:
         """Returns True to raise the flag, False to lower it, and None to leave it as it is."""
         is_crowded = self._own_time.is_crowded(now_s) or (self._lock is not None and self._lock.is_crowded(now_s))
         if self._can_raise and not is_crowded:
-            return None if self.raised else True
+            # A replica that has just started must look first, since it has heard nothing of busy producers.
+            return None if self.raised or self.last_id is None else True
         return False if self.raised or self._must_lower else None
 
     def begin_lowering(self) -> None:

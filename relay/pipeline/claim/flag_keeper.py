@@ -31,6 +31,8 @@ class FlagKeeper:
         elif flag.needs_look:
             producers = await self._store.producers(after_id=flag.last_id)
             flag.on_looked(time.monotonic(), producers)
+            if flag.to_write(time.monotonic()) is not None:
+                return 0.0
         return _LOOK_S if flag.needs_look else math.inf
 
     async def _write(self, *, idle: bool) -> None:

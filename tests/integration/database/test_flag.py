@@ -21,7 +21,15 @@ async def test_a_transaction_counts_once_however_many_jobs_it_inserts(store, con
     for _ in range(commits):
         await connection.execute(INSERT, [jobs_in_each])
     after = await store.producers(after_id=before.last_id)
-    assert (before.commits, after.commits) == (0, pytest.approx(commits))
+    assert after.commits == pytest.approx(commits)
+
+
+async def test_the_first_look_counts_the_transactions_of_the_last_second(store, connection):
+    for _ in range(7):
+        await connection.execute(INSERT, [2])
+    # A time in the future stays within the last second, however slow this machine is.
+    await connection.execute("UPDATE outbox.job SET created_at = created_at + sign(id - 8.5) * interval '1 h'")
+    assert (await store.producers(after_id=None)).commits == 3
 
 
 async def test_jobs_that_are_deleted_already_count_as_a_transaction_each(store, connection):

@@ -1,5 +1,6 @@
 """The table of live replicas: who is in it, and who knows whom."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -10,7 +11,7 @@ from relay.database.store.fleet import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection
-from tests.support.table import rows, value
+from tests.support.table import rows, until, value
 
 Join = Callable[[str], Awaitable[Fleet]]
 EXPIRE = "UPDATE outbox.replica SET seen_at = now() - interval '16 s' WHERE name = %s"
@@ -110,6 +111,19 @@ async def test_the_last_replica_lowers_the_idle_flag(join: Join, connection: Con
     await one.leave(idle=True)
     assert await value(connection, IDLE)
     await two.leave(idle=True)
+    assert not await value(connection, IDLE)
+
+
+async def test_replicas_that_leave_together_lower_the_idle_flag(join: Join, connection: Connection) -> None:
+    fleets = [await join("one"), await join("two")]
+    for fleet in fleets:
+        await fleet.beat({}, idle=True)
+    async with connection.transaction():
+        # Both statements have their snapshot before either deletes its row.
+        await connection.execute("SELECT FROM outbox.replica FOR UPDATE")
+        leaving = asyncio.gather(*(fleet.leave(idle=True) for fleet in fleets))
+        await until(connection, "SELECT count(*) = 2 FROM pg_locks WHERE NOT granted")
+    await leaving
     assert not await value(connection, IDLE)
 
 

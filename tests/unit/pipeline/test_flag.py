@@ -14,7 +14,7 @@ COMMITS_S = [0.002, 0.005, 0.02, 0.2]
 class Outbox:
     """One database's flag at a replica. It is written as soon as the rule wakes its loop."""
 
-    def __init__(self, commit_s, locks=None, *, server=1.0, notify=True, hears=True):
+    def __init__(self, commit_s, locks=None, *, server=1.0, notify=True, hears=True, commits=0):
         self.now_s, self.hears, self.writes, self.is_woken = 1_000.0, hears, [], True
         self.flag = IdleFlag(
             notify=notify,
@@ -23,7 +23,12 @@ class Outbox:
             wake=lambda: setattr(self, "is_woken", True),
         )
         self.flag.on_measured(CommitTime(server, commit_s))
+        self.look(commits)
         self.write_if_woken()
+
+    def look(self, commits=0.0, oldest_transaction=9, next_transaction=9):
+        if self.flag.needs_look:
+            self.flag.on_looked(self.now_s, Producers(commits, 1, oldest_transaction, next_transaction))
 
     def write(self):
         if (idle := self.flag.to_write(self.now_s)) is not None:
@@ -48,11 +53,10 @@ class Outbox:
             self.hear(commit_s)
         return self.now_s - began_s
 
-    def pass_a_second(self, commits=0.0, oldest_transaction=9, next_transaction=9):
+    def pass_a_second(self, commits=0.0, **transactions):
         self.now_s += 1.0
         self.write()
-        if self.flag.needs_look:
-            self.flag.on_looked(self.now_s, Producers(commits, 1, oldest_transaction, next_transaction))
+        self.look(commits, **transactions)
 
 
 @pytest.mark.parametrize("commit_s", COMMITS_S)
@@ -181,6 +185,16 @@ def test_a_flag_that_another_replica_raises_for_busy_producers_is_lowered_again(
     assert outbox.writes == [True, False, False]
 
 
+def test_a_replica_that_starts_beside_busy_producers_leaves_the_flag_down():
+    assert Outbox(0.005, commits=100).writes == []
+
+
+def test_a_replica_raises_no_flag_before_it_has_looked():
+    outbox = Outbox(0.005, hears=False)
+    outbox.hears = True
+    assert (outbox.flag.to_write(outbox.now_s), outbox.flag.needs_look) == (None, True)
+
+
 def test_a_replica_follows_one_that_has_lowered_the_flag():
     outbox = Outbox(0.001)
     outbox.flag.on_lowered_elsewhere(outbox.now_s)
@@ -204,6 +218,7 @@ def test_a_replica_that_hears_nothing_never_raises_the_flag():
 def test_a_replica_lowers_its_flag_while_its_listen_is_lost():
     outbox = Outbox(0.001)
     for outbox.hears in (False, True):
+        outbox.look()
         outbox.write()
     assert outbox.writes == [True, False, True]
 
