@@ -115,6 +115,16 @@ async def test_objects_of_an_earlier_run_are_reported_and_repaired(dsn, admin, u
     await admin.execute(ADD_ENDPOINT)
 
 
+@pytest.mark.parametrize("user", ["logins_member", SUPERUSER])
+async def test_an_installation_that_another_login_made_in_the_owners_schema_is_upgraded(dsn, admin, user) -> None:
+    await admin.execute("DROP SCHEMA outbox CASCADE")
+    await migrate(as_user(dsn, user), migrations()[:EARLIER])
+    await admin.execute("ALTER SCHEMA outbox OWNER TO logins_owner")
+    await migrate(as_user(dsn, user))
+    assert await column(admin, OWNERS) == ["logins_owner"]
+    await admin.execute(ADD_ENDPOINT)
+
+
 async def test_a_login_that_may_not_repair_them_prints_the_statements(dsn, admin) -> None:
     await migrate_as_released(dsn, "postgres")
     refused = relay(as_user(dsn, "logins_owner"), "migrate")

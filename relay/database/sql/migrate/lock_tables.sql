@@ -1,4 +1,5 @@
 -- Takes the locks of a migration before it runs: the tables that the setting `outbox.tables` lists, if they exist.
+-- It passes over a sequence or a type in that list, which LOCK cannot take.
 -- Only those in `outbox.exclusive_tables` are closed to readers: a claim reads outbox.destination while it waits for
 -- outbox.job, so a needless exclusive lock on both would never be granted beside a busy replica.
 --
@@ -20,7 +21,7 @@ DECLARE
     tables regclass[] := ARRAY(
         SELECT c.oid
           FROM pg_catalog.pg_class c
-         WHERE c.relnamespace = pg_catalog.to_regnamespace('outbox')
+         WHERE c.relnamespace = pg_catalog.to_regnamespace('outbox') AND c.relkind IN ('r', 'p')
            AND c.relname = ANY (pg_catalog.string_to_array(pg_catalog.current_setting('outbox.tables', true), ','))
          ORDER BY c.relname <> 'job', c.relname);
     exclusive regclass[] := ARRAY(
