@@ -32,8 +32,8 @@ class Beat:
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
     changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `database` is its
     name, if there are several. `proxy_fault` returns why the proxy of the endpoints does not work, and `own_findings`
-    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`. `on_measured` gets
-    the time of each beat's commit.
+    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`. While
+    `times_commit`, `on_measured` gets the monotonic time and how long the beat's commit took.
     """
 
     def __init__(
@@ -49,7 +49,8 @@ class Beat:
         proxy_fault: Callable[[], ProxyFault | None] = lambda: None,
         own_findings: Callable[[], Sequence[object]] = tuple,
         fingerprint_after_s: float = 0.0,
-        on_measured: Callable[[CommitTime], None] = lambda _commit: None,
+        times_commit: Callable[[], bool] = bool,
+        on_measured: Callable[[float, CommitTime], None] = lambda _now_s, _commit: None,
     ) -> None:
         self._fleet = fleet
         self._shares = Shares(fleet.name)
@@ -61,6 +62,7 @@ class Beat:
         self._database = database
         self._proxy_fault = proxy_fault
         self._own_findings = own_findings
+        self._times_commit = times_commit
         self._on_measured = on_measured
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
@@ -74,9 +76,9 @@ class Beat:
             state[OWN_KEY] = {"findings": findings}
         sent_s = time.monotonic()
         self._share(self._shares.before_beat(sent_s))
-        peers = await self._fleet.beat(state, idle=self._idle())
+        peers = await self._fleet.beat(state, idle=self._idle(), timed=self._times_commit())
         if self._fleet.commit is not None:
-            self._on_measured(self._fleet.commit)
+            self._on_measured(time.monotonic(), self._fleet.commit)
         changed = self._share(self._shares.after_beat(sent_s, peers))
         changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
         for name in changed:

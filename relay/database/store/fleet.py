@@ -57,7 +57,7 @@ class Fleet:
         self.resumed: Mapping[str, float] = {}
         #: The maintenance loops for which the last beat has found work.
         self.due: list[LoopName] = []
-        #: How long the commit of the last beat took; None if it wrote nothing.
+        #: How long the commit of the last beat took; None if it was not timed, or wrote nothing.
         self.commit: CommitTime | None = None
         self._fingerprints = Fingerprints()
         # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
@@ -78,15 +78,16 @@ class Fleet:
         self._fingerprints.configure(destinations)
         self._joined = False
 
-    async def beat(self, state: Mapping[str, object], *, idle: bool) -> list[Peer]:
+    async def beat(self, state: Mapping[str, object], *, idle: bool, timed: bool = False) -> list[Peer]:
         """Says that this replica is alive, and returns all live replicas, itself included.
 
-        `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too.
+        `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. If it is
+        `timed`, it sets `commit`.
         """
-        found = await self._beat(state, idle=idle) if self._joined else []
+        found = await self._beat(state, idle=idle, timed=timed) if self._joined else []
         if not found:
             await self._join()
-            found = await self._beat(state, idle=idle)
+            found = await self._beat(state, idle=idle, timed=timed)
         own = next((row for row in found if row.name == self.name), None)
         self._to_compare = own.to_compare if own else ()
         self.resumed = (own.resumed or {}) if own else {}
@@ -137,7 +138,7 @@ class Fleet:
         parameters = {"name": self.name, "version": __version__, "state": as_jsonb(state)}
         await self._database.transact(("leave_state", parameters))
 
-    async def _beat(self, state: Mapping[str, object], *, idle: bool) -> list[_BeatRow]:
+    async def _beat(self, state: Mapping[str, object], *, idle: bool, timed: bool) -> list[_BeatRow]:
         of_each = self._fingerprints.of_each
         parameters = {
             "name": self.name,
@@ -147,8 +148,11 @@ class Fleet:
             # The fingerprints of thousands of destinations are too large to be written with every beat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
-        found, [before], _, [after] = await self._database.transact(("beat", parameters), *_TIMED_COMMIT)
-        self.commit = CommitTime(after.server, after.clock_s - before.clock_s) if found else None
+        found, *clocks = await self._database.transact(("beat", parameters), *(_TIMED_COMMIT if timed else ()))
+        self.commit = None
+        if found and clocks:
+            [before], _, [after] = clocks
+            self.commit = CommitTime(after.server, after.clock_s - before.clock_s)
         self._stored = of_each
         return [row.into(_BeatRow) for row in found]
 

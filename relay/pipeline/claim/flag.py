@@ -1,9 +1,16 @@
 """When to raise and lower the idle flag. While it is raised, producers send a NOTIFY with each insert."""
 
+import math
 from collections.abc import Callable
 
 from relay.model.notification import CommitTime, Producers
 from relay.pipeline.claim.notify_lock import DATABASE_BURST_S, LockTime, NotifyLock, NotifyLocks
+from relay.rules.flow.fleet_rate_limit import BEAT_S
+
+# While jobs come, every beat measures a commit.
+_IDLE_S = 2 * BEAT_S
+# After an idle time, so many commits are worth an early beat. A single job would only have to wait for that beat.
+_COMMITS_TO_MEASURE = 5
 
 
 class IdleFlag:
@@ -12,16 +19,26 @@ class IdleFlag:
     A replica that does not hear the NOTIFYs could not count them, so it never raises the flag. Neither does one without
     `notify`. While the flag is raised, every beat refreshes it (`relay.pipeline.beat`).
 
-    `hears` returns whether NOTIFYs reach this replica now. `wake` is called when `to_write` may have changed.
+    `hears` returns whether NOTIFYs reach this replica now. `wake` is called when `to_write` may have changed, and
+    `wake_beat` when a commit should be measured at once.
     """
 
     def __init__(
-        self, *, notify: bool, hears: Callable[[], bool], locks: NotifyLocks, wake: Callable[[], None]
+        self,
+        *,
+        notify: bool,
+        hears: Callable[[], bool],
+        locks: NotifyLocks,
+        wake: Callable[[], None],
+        wake_beat: Callable[[], None] = lambda: None,
     ) -> None:
         self._notify = notify
         self._hears = hears
         self._locks = locks
         self._wake = wake
+        self._wake_beat = wake_beat
+        # When a commit was last measured, and how many have been heard since.
+        self._measured_s, self._unmeasured = -math.inf, 0
         # None until a commit has been measured.
         self._lock: NotifyLock | None = None
         self._own_time = LockTime(DATABASE_BURST_S)
@@ -51,15 +68,21 @@ class IdleFlag:
         return self._can_raise and not self.announces
 
     @property
+    def needs_measurement(self) -> bool:
+        """Whether the next beat should time its commit. An idle replica saves those statements."""
+        return self._notify and (self._lock is None or self._unmeasured > 0 or self.needs_look)
+
+    @property
     def _can_raise(self) -> bool:
         return self._notify and self._lock is not None and self._hears()
 
     # What the replica learns
 
-    def on_measured(self, commit: CommitTime) -> None:
+    def on_measured(self, now_s: float, commit: CommitTime) -> None:
         """Records how long a commit takes, and on which server."""
         lock = self._locks.setdefault(commit.server, NotifyLock())
-        lock.record(commit.seconds)
+        lock.record(commit.seconds, is_first=now_s - self._measured_s > _IDLE_S)
+        self._measured_s, self._unmeasured = now_s, 0
         if lock is not self._lock:
             self._lock = lock
             lock.watchers.add(self._wake)
@@ -69,6 +92,9 @@ class IdleFlag:
         """Counts a transaction whose NOTIFY has arrived."""
         if (lock := self._lock) is None:
             return
+        self._unmeasured += 1
+        if self._unmeasured == _COMMITS_TO_MEASURE and now_s - self._measured_s > _IDLE_S:
+            self._wake_beat()
         alone = self._own_time.add(now_s, 1, lock.commit_s)
         # The commits that still wait for the lock after the flag has fallen are no reason to lower other flags.
         if alone or (not self._own_time.is_crowded(now_s) and lock.add(now_s, 1)):

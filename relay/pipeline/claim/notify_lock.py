@@ -58,13 +58,14 @@ class NotifyLock:
         #: These functions are called when the lock becomes crowded, for as long as somebody else refers to them.
         self.watchers = WeakSet[Callable[[], None]]()
 
-    def record(self, commit_s: float) -> None:
+    def record(self, commit_s: float, *, is_first: bool) -> None:
         """Records how long a commit took.
 
         The second longest of the last five counts. One stall then changes nothing, and neither do the commits that
-        were quick because they joined another one's flush.
+        were quick because they joined another one's flush. If it `is_first` after an idle time, it counts twice, since
+        the server may have become slower meanwhile.
         """
-        self._commits_s.append(commit_s)
+        self._commits_s.extend([commit_s, commit_s] if is_first else [commit_s])
         self.commit_s = max(_SHORTEST_COMMIT_S, sorted(self._commits_s)[-2:][0])
 
     def add(self, now_s: float, commits: float) -> bool:

@@ -83,6 +83,7 @@ class Configured:
             proxy_fault=trunk.process.senders.proxy_fault,
             own_findings=own_findings,
             fingerprint_after_s=waking.FINGERPRINT_AFTER_S if trunk.process.settings.database.sleeps else 0.0,
+            times_commit=lambda: self._flag.needs_measurement,
             on_measured=self._flag.on_measured,
         )
 

@@ -88,7 +88,11 @@ class Pipeline:
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
         self.flag = IdleFlag(
-            notify=replica.notify, hears=hears, locks=process.notify_locks, wake=lambda: loops.wake(LoopName.FLAG)
+            notify=replica.notify,
+            hears=hears,
+            locks=process.notify_locks,
+            wake=lambda: loops.wake(LoopName.FLAG),
+            wake_beat=lambda: loops.wake(LoopName.BEAT),
         )
         loops.add(LoopName.FLAG, FlagKeeper(self.store, self.flag, on_lowered=self.on_gap).step)
         trunk = Trunk(

@@ -69,5 +69,5 @@ async def test_the_databases_of_a_server_name_the_same_server(store, new_databas
     async with Database(new_database, name="other") as other:
         fleets = [Fleet(each, ServedDestinations(), name="one") for each in (store.database, other)]
         for fleet in fleets:
-            await fleet.beat({}, idle=False)
+            await fleet.beat({}, idle=False, timed=True)
     assert len({fleet.commit.server for fleet in fleets}) == 1

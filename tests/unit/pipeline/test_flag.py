@@ -16,13 +16,15 @@ class Outbox:
 
     def __init__(self, commit_s, locks=None, *, server=1.0, notify=True, hears=True, commits=0):
         self.now_s, self.hears, self.writes, self.is_woken = 1_000.0, hears, [], True
+        self.early_beats_s = []
         self.flag = IdleFlag(
             notify=notify,
             hears=lambda: self.hears,
             locks=NotifyLocks() if locks is None else locks,
             wake=lambda: setattr(self, "is_woken", True),
+            wake_beat=lambda: self.early_beats_s.append(self.now_s),
         )
-        self.flag.on_measured(CommitTime(server, commit_s))
+        self.flag.on_measured(self.now_s, CommitTime(server, commit_s))
         self.look(commits)
         self.write_if_woken()
 
@@ -89,9 +91,34 @@ def test_very_many_notifies_lower_the_flag_although_commits_are_fast():
 def test_one_slow_commit_is_ignored_and_two_are_not(measured_s, raised):
     outbox = Outbox(0.001)
     for seconds in measured_s:
-        outbox.flag.on_measured(CommitTime(1.0, seconds))
+        outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, seconds))
     outbox.saturate(0.1)
     assert outbox.flag.raised == raised
+
+
+def test_no_commit_is_measured_while_no_job_comes():
+    outbox = Outbox(0.001)
+    outbox.pass_a_second()
+    assert not outbox.flag.needs_measurement
+    outbox.hear(60)
+    assert (outbox.flag.needs_measurement, outbox.early_beats_s) == (True, [])
+
+
+def test_commits_that_became_slow_during_an_idle_time_are_noticed_at_the_next_burst():
+    outbox = Outbox(0.001)
+    outbox.now_s += 3_600
+    for _ in range(5):
+        outbox.hear(0.02)
+    assert outbox.early_beats_s == [outbox.now_s]
+    outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, 0.02))
+    assert outbox.saturate(0.02) < 0.2
+
+
+def test_commits_that_have_joined_a_flush_do_not_hide_that_commits_are_slow():
+    outbox = Outbox(0.02)
+    for outbox.now_s in (4_000.0, 4_005.0):
+        outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, 0.001))
+    assert outbox.saturate(0.02) < 0.2
 
 
 class Server:
