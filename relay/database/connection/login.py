@@ -153,6 +153,16 @@ class Connection(AsyncConnection[Any]):
             raise
 
 
+class BriefConnection(Connection):
+    """A connection whose statements end at once, so that a cancelled task can wait for them: 5 s at most.
+
+    A cancel request would gain nothing, and can crash a PgBouncer that the application needs too.
+    """
+
+    async def cancel_safe(self, *, timeout: float = 30.0) -> None:
+        """Sends no cancel request."""
+
+
 async def _set_transaction_mode(connection: Connection) -> None:
     """Makes psycopg's transactions READ COMMITTED and READ WRITE, whatever the role's defaults are."""
     try:

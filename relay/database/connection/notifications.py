@@ -8,7 +8,7 @@ from functools import partial
 
 import psycopg
 
-from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.connection.login import BriefConnection, Connection, Dsn, Login
 from relay.database.connection.sharing import is_shared
 from relay.database.statements import SQL
 
@@ -108,7 +108,7 @@ async def _receive(
 
 
 async def _connect(dsn: Dsn, connect_timeout_s: float, name: str) -> Connection:
-    return await Connection.connect(
+    return await BriefConnection.connect(
         login=Login(dsn),
         autocommit=True,
         application_name=name,

@@ -6,7 +6,7 @@ from psycopg import sql
 
 from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import ERRORS, raise_if_cancelled
-from relay.database.connection.login import Connection, Dsn, Login
+from relay.database.connection.login import BriefConnection, Connection, Dsn, Login
 from relay.database.statements import SQL
 
 # A pooler that lends its sessions in a fixed order is found in the first round. One that draws from two at random
@@ -37,7 +37,7 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
     try:
         async with (
             asyncio.timeout(timeout_s),
-            await Connection.connect(
+            await BriefConnection.connect(
                 login=Login(dsn), autocommit=True, application_name="relay probe", prepare_threshold=None
             ) as other,
         ):

@@ -12,7 +12,9 @@ from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
 from relay.database.connection.sharing import is_shared
 from relay.local.sandbox import Sandbox
+from tests.support.databases import connected
 from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
 
@@ -76,6 +78,20 @@ async def test_a_shared_session_gets_no_listen(sandbox: Sandbox, migrated: str) 
     with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
         async with listening(pooled, migrated, asyncio.Queue()) as arrives:
             assert (arrives, await left_behind(pooled)) == (False, [[], []])
+
+
+async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandbox, migrated: str) -> None:
+    port, further = free_port(), "default_pool_size = 1\nadmin_users = postgres\nverbose = 1\n"
+    with pgbouncer(sandbox, migrated, mode="session", further=further, port=port) as pooled:
+        async with connected(pooled) as application, connected(pooled.replace("/pooled", "/pgbouncer")) as console:
+            await application.execute("SELECT")
+            task = asyncio.create_task(notifications.arrive(pooled, migrated, 30))
+            # The listener's first statement waits for the only session.
+            while "waiting" not in {row[3] for row in await (await console.execute("SHOW CLIENTS")).fetchall()}:
+                await asyncio.sleep(0)
+            task.cancel()
+        await asyncio.wait([task])
+    assert "cancel request" not in (sandbox.path / f"pgbouncer-{port}.log").read_text()
 
 
 async def test_a_listen_on_a_pooler_that_was_not_recognised_is_undone(sandbox: Sandbox, migrated: str) -> None:
