@@ -66,6 +66,7 @@ async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
     assert waits_s["announced"] < waits_s["unannounced"] / 2
 
 
+@pytest.mark.skipif(POOLER == "poll", reason="a replica that hears no NOTIFY raises no idle flag")
 async def test_polling_finds_a_long_transaction_committed_unannounced(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:

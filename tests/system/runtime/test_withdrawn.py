@@ -107,6 +107,7 @@ IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
     ],
     ids=["the flag of idle replicas", "the schema", "a locked sequence"],
 )
+@pytest.mark.skipif(POOLER == "poll", reason="a replica that hears no NOTIFY raises no idle flag")
 async def test_a_replica_stops_in_order_without_its_idle_flag(
     away: str, back: str, installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
