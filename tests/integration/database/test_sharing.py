@@ -84,6 +84,7 @@ async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandb
     port, further = free_port(), "default_pool_size = 1\nadmin_users = postgres\nverbose = 1\n"
     with pgbouncer(sandbox, migrated, mode="session", further=further, port=port) as pooled:
         async with connected(pooled) as application, connected(pooled.replace("/pooled", "/pgbouncer")) as console:
+            console.prepare_threshold = None  # it knows only simple queries
             await application.execute("SELECT")
             task = asyncio.create_task(notifications.arrive(pooled, migrated, 30))
             # The listener's first statement waits for the only session.
