@@ -83,6 +83,12 @@ CREATE TABLE outbox.endpoint (
     -- An endpoint that the relay has disabled still gets new jobs until this time. They wait, as in a pause.
     collects_until  timestamptz,
 
+    -- Settles write these columns too.
+    sifts_until     timestamptz,                              -- while probing, it also gets first attempts until then
+    learned_at_once integer,                                  -- the limit that one replica had learned at `learned_at`
+    learned_per_s   double precision,
+    learned_at      timestamptz,
+
     CONSTRAINT endpoint_pkey PRIMARY KEY (name),
     -- Routing reads this index. It also keeps the limit against two additions that do not see each other.
     CONSTRAINT endpoint_slot UNIQUE (tenant, slot),

@@ -10,10 +10,14 @@ from relay.model.discard import Discarded
 
 
 class Capacity(NamedTuple):
-    """How many jobs of a destination may be claimed, and how many of these may be retries."""
+    """How many jobs of a destination may be claimed, and how many of these may be retries.
+
+    The newest due job goes first if it has become due within the last `newest_s` seconds.
+    """
 
     jobs: int
     retries: int
+    newest_s: float = 0.0
 
 
 #: A limit for which due jobs wait, other than `max_in_flight`: a rate, `payload_budget_bytes` or `max_in_flight_total`.
@@ -62,7 +66,7 @@ class Scanned:
 
 
 class FirstDue(NamedTuple):
-    """A range with due rows, and the position before the first of them."""
+    """A range with due rows, and the position before the one at which a claim should start."""
 
     destination: str
     priority: int

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar, dataclass_transform
 
+from relay.model.destination import Learned
 from relay.model.discard import Discard
 
 _T = TypeVar("_T")
@@ -18,6 +19,8 @@ JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"
 Token = tuple[int, int, str]
 # Identifies one job: (id, idempotency_key, database).
 Key = tuple[int, str, str]
+#: What an attempt says about its destination; see `relay.rules.flow.flow_control.signal`.
+Signal = Literal["success", "error", "failure", "outage", "neutral", "shortage"]
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
@@ -54,7 +57,8 @@ class Job:
     `due_s` is when it was first due, on this process's monotonic clock. It is the job's age according to the database,
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
-    `database` is the name of its database, and empty if there is a single one.
+    `database` is the name of its database, and empty if there is a single one. An `extra` attempt is one that sifts;
+    see `relay.rules.flow.flow_control`.
     """
 
     id: int
@@ -79,6 +83,7 @@ class Job:
     tenant: str | None = None
     endpoint_version: int | None = None
     database: str = ""
+    extra: bool = field(default=False, compare=False)
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
@@ -176,12 +181,17 @@ class Failure:
 
 @_value
 class Health:
-    """What an attempt says about this `version` of an endpoint; see `relay.rules.outcomes.endpoint_attempt`."""
+    """What an attempt says about this `version` of an endpoint; see `relay.rules.outcomes.endpoint_attempt`.
+
+    It has `erred` if it has answered, but failed the job. `learned` is the replica's limit for it, if there is one.
+    """
 
     version: int
     answered: bool
     gone: bool
     wait_s: float | None
+    erred: bool = False
+    learned: Learned | None = None
 
 
 @_value
@@ -247,5 +257,5 @@ class AttemptResult:
     """
 
     settlement: Settlement
-    signal: Literal["success", "failure", "outage", "neutral", "shortage"]
+    signal: Signal
     retry_after_s: float | None = None

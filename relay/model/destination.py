@@ -168,17 +168,28 @@ class RequestForm:
 
 
 @dataclass(frozen=True, slots=True)
+class Learned:
+    """How many requests are sent at once, and how many a second, to a receiver that has shown its limit."""
+
+    at_once: int
+    per_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class Tenancy:
     """What a destination has in addition if it is a tenant's endpoint, as of this `version` of its row.
 
-    Its last `failures` attempts have failed. While it is `probing`, a failed attempt is not charged. It gets only those
-    headers about the operator that are in `reveal`. One of its secrets stops signing at `until_epoch_s`.
+    Its last `failures` attempts have failed. While it is `probing`, it gets a request only if this replica
+    `has_probe`, or if it `sifts`. It gets only those headers about the operator that are in `reveal`. One of its
+    secrets stops signing at `until_epoch_s`.
     """
 
     tenant: str
     version: int
     failures: int = 0
     probing: bool = False
+    has_probe: bool = False
+    sifts: bool = False
     reveal: frozenset[Revealed] = frozenset()
     secret_texts: tuple[str, ...] = field(default=(), repr=False)
     until_epoch_s: float = math.inf

@@ -61,6 +61,7 @@ class Credentials:
 class StoredEndpoint(NamedTuple):
     """The columns of outbox.endpoint that a delivery needs. `filter` is JSON text.
 
+    While it is `probing`, the replica that has loaded it `has_probe`, or may send extra first attempts if it `sifts`.
     `usual` says that all its pending jobs are first attempts of the default priority.
     """
 
@@ -73,6 +74,8 @@ class StoredEndpoint(NamedTuple):
     sealed: bytes
     failures: int = 0
     probing: bool = False
+    has_probe: bool = False
+    sifts: bool = False
     usual: bool = False
 
 

@@ -33,7 +33,7 @@ class Outage(NamedTuple):
     """A destination that was failing before this run began, with the rest of its Retry-After; see outages.sql."""
 
     name: str
-    failed_here: bool
+    failures: int | None
     wait_s: float | None
     age_s: float | None
 

@@ -2,11 +2,12 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from relay.pipeline.queue import DestinationQueue
 from relay.rules.databases.claim_order import Rota
-from relay.rules.databases.waitlist import Waitlist
+from relay.rules.databases.server_limits import Places
+from relay.rules.databases.waitlist import LAPSE_S, Waitlist
 
 # A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
 QUICK_S = 0.1
@@ -19,12 +20,20 @@ class Backlogs:
     """The databases that have more due jobs for one destination.
 
     `wake` makes a database that is awake claim. `call` does that for a database on the waitlist, and wakes it if it
-    sleeps.
+    sleeps. `places` has the limit on the awake databases at the server of each database that may sleep.
     """
 
-    def __init__(self, queue: DestinationQueue, *, wake: Callable[[str], None], call: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        queue: DestinationQueue,
+        places: Mapping[str, Places],
+        *,
+        wake: Callable[[str], None],
+        call: Callable[[str], None],
+    ) -> None:
         self.queue = queue
-        self.waitlist = Waitlist(queue.flow, queue.blame)
+        self._places = places
+        self.waitlist = Waitlist(queue.flow)
         self.quick, self.slow = Rota(QUICK_S), Rota(_SLOW_S)
         #: The quiet databases that have more due retries than may start.
         self.retries: dict[str, None] = {}
@@ -49,19 +58,29 @@ class Backlogs:
         self.queue.expect(backlog=bool(self.quick or self.slow), retry_backlog=bool(self.retries))
 
     def bars(self, database: str, now_s: float) -> bool:
-        """Whether a database may not claim because its jobs have failed. A suspect may have only one job at a time."""
-        queue = self.queue
-        if database not in queue.blame.failed:
+        """Whether a database may not claim, since this destination would then keep all places of its server taken.
+
+        A request keeps its database awake, and may hang. So the last place is for other destinations, unless this one
+        answers, and has called the database.
+        """
+        if not self._needs_last_place(database):
             return False
-        if database in queue.blame.suspects and (queue.has_request(database) or queue.has_waiting(database)):
-            return True
-        return self.waitlist.bars(database, now_s, self._rivals(now_s))
+        return not (self.waitlist.is_expected(database, now_s) and self.queue.flow.has_answered_lately(now_s, LAPSE_S))
+
+    def _needs_last_place(self, database: str) -> bool:
+        if (places := self._places.get(database)) is None:
+            return False
+        most = max(1, places.size - 1)
+        if self.queue.flow.in_flight + len(self.queue.waiting) < most:
+            return False
+        sending = self.queue.databases
+        return database not in sending and sum(self._places.get(each) is places for each in sending) >= most
 
     def holds_back(self, database: str, now_s: float, *, retry: bool) -> bool:
         """Whether this destination cannot take a database's job soon, so that the database should not stay awake."""
         return (
             self.queue.holds_back(now_s, retry=retry)
-            or self.waitlist.has_probe_for_other(database, now_s)
+            or self.waitlist.has_probe_for_other(database, now_s, retry=retry)
             or self.bars(database, now_s)
         )
 
@@ -69,14 +88,20 @@ class Backlogs:
         """Wakes the databases on the waitlist whose turn has come, and repeats that until the waitlist is empty."""
         now_s = time.monotonic()
         if not self.queue.account.waits:
-            for database in self.waitlist.call(now_s, self._rivals(now_s)):
+            has_rivals = bool(self.quick.waiting(now_s) or self.slow.waiting(now_s) or self.retries)
+            answers = self.queue.flow.has_answered_lately(now_s, LAPSE_S)
+            for database in self.waitlist.call(
+                now_s, has_rivals=has_rivals, may_send=lambda each: answers or not self._needs_last_place(each)
+            ):
                 self._call(database)
         self.call_later()
 
     def call_later(self) -> None:
         """Sets a timer for `call`, unless one is set or the waitlist is empty."""
         if self.waitlist.line and self._call_timer is None:
-            wait_s = _LATEST_CALL_S if self.queue.account.waits else self.queue.flow.wait_s(time.monotonic())
+            flow = self.queue.flow
+            wait_s = 0.0 if flow.sifts else flow.wait_s(time.monotonic())
+            wait_s = _LATEST_CALL_S if self.queue.account.waits else wait_s
             wait_s = min(max(wait_s, _SOONEST_CALL_S), _LATEST_CALL_S)
             self._call_timer = asyncio.get_running_loop().call_later(wait_s, self._on_call_timer)
 
@@ -88,9 +113,6 @@ class Backlogs:
     def _on_call_timer(self) -> None:
         self._call_timer = None
         self.call()
-
-    def _rivals(self, now_s: float) -> list[str]:
-        return [*self.quick.waiting(now_s), *self.slow.waiting(now_s), *self.retries]
 
     def invite(self, asking: str | None = None) -> None:
         """Gives a turn to the first database of each line. One that is `asking` for its turn need not be woken."""

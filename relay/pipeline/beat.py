@@ -104,9 +104,10 @@ class Beat:
         reported.until_s = began_s
 
     async def leave_breakers(self) -> None:
-        """Stores the open breakers and Retry-After waits in the database for later runs, after the last beat."""
-        if breakers := {name: each for name, each in (await self._state()).items() if "breaker" in each}:
-            await self._fleet.leave_state(breakers)
+        """Stores the breakers, failures and Retry-After waits in the database for later runs, after the last beat."""
+        state = await self._state()
+        if left := {name: each for name, each in state.items() if "breaker" in each or "failures" in each}:
+            await self._fleet.leave_state(left)
 
     async def _fingerprint(self) -> None:
         """Computes missing fingerprints. If that fails, this replica still delivers, but is compared with no other."""
@@ -155,7 +156,10 @@ class Beat:
         for peer in peers:
             for name, until_epoch_s in peer.held.items():
                 wait_s, age_s = until_epoch_s - now_epoch_s, now_epoch_s - peer.held_since.get(name, math.inf)
-                if name in queues and wait_s > queues[name].flow.wait_s(now_s) + _TOLERANCE_S:
-                    queues[name].flow.hold(now_s, wait_s, since_s=now_s - age_s)
+                if name not in queues:
+                    continue
+                flow = queues[name].flow
+                if wait_s > (0.0 if flow.sifts else flow.wait_s(now_s)) + _TOLERANCE_S:
+                    flow.hold(now_s, wait_s, since_s=now_s - age_s)
                     held.add(name)
         return held

@@ -12,9 +12,9 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.errors import UnsentError
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import shortage
-from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
+from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement, Signal
 from relay.model.destination import Destination, RequestForm
-from relay.rules.flow.flow_control import Signal, signal
+from relay.rules.flow.flow_control import signal
 from relay.rules.matching.discard import expires_s
 from relay.rules.outcomes.classify import requested_wait_s
 from relay.rules.outcomes.endpoint_attempt import concealed, judged

@@ -18,11 +18,13 @@ from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import DestinationQueue
 from relay.pipeline.slots import SharedSlots
 from relay.rules.flow.fair_slots import FairSlots
+from relay.rules.flow.flow_control import FlowControl
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
 _DRAIN_POLL_S = 0.05
+_MOST_KEPT_FLOWS = 1_024
 
 Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
 
@@ -66,6 +68,8 @@ class Dispatcher:
         self._queues = {name: DestinationQueue(each, owner) for name, each in destinations.items()}
         # The queues of removed destinations that have open requests. If one is added again, these still use up slots.
         self._removed: dict[str, DestinationQueue] = {}
+        # An endpoint is removed at each Retry-After. What was learned of it has to outlast that.
+        self._flows: dict[str, FlowControl] = {}
         self._wake = wake
         self._payloads = payloads
         self._slots = slots
@@ -93,7 +97,7 @@ class Dispatcher:
                 self._removed[name] = queues.pop(name)
                 continue
             known = queues.get(name) or self._removed.pop(name, None)
-            queues[name] = queue = known or DestinationQueue(destination, self._owner)
+            queues[name] = queue = known or DestinationQueue(destination, self._owner, self._flows.pop(name, None))
             if queue.destination is not destination:
                 queue.configure(destination)
             if destination.tenancy is not None:
@@ -105,9 +109,18 @@ class Dispatcher:
                 queues[name].cancel_timer()
                 self._start(queues[name])
             else:
-                removed = self._removed[name] if self._removed[name].open_requests else self._removed.pop(name)
+                removed = self._removed[name] if self._removed[name].open_requests else self._let_go(name)
                 removed.cancel_timer()
                 self._release_all(removed, removed.pop_all())
+
+    def _let_go(self, name: str) -> DestinationQueue:
+        """Forgets and returns the queue of a removed destination. An endpoint that answers keeps its flow control."""
+        queue, now_s = self._removed.pop(name), time.monotonic()
+        if queue.destination.tenancy is not None and queue.flow.has_answered_lately(now_s):
+            self._flows[name] = queue.flow
+            if len(self._flows) > _MOST_KEPT_FLOWS:
+                del self._flows[next(iter(self._flows))]
+        return queue
 
     def capacity(self, name: str) -> Capacity:
         """How many jobs may be claimed for a destination now. If any, their slots are kept until `report_backlog`."""
@@ -292,8 +305,8 @@ class Dispatcher:
             task.add_done_callback(self._tasks.pop)
         # A destination that fails may wait in line for minutes.
         stuck = queue.account.waits and queue.account.fails
-        if queue.waiting and (stuck or queue.flow.gives_up(now_s)):
-            self._release_all(queue, queue.pop_all())
+        if queue.waiting:
+            self._release_all(queue, queue.pop_all() if stuck else queue.pop_given_up(now_s))
         if self._serves(queue):
             queue.set_timer(now_s, self._on_timer)
 
@@ -306,8 +319,7 @@ class Dispatcher:
             elif self.stages[job.database].remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
                 self._release(queue, job)
             elif self._slots.take_one(queue, now_s):
-                queue.start(job, now_s)
-                return job
+                return queue.start(job, now_s)
             else:
                 queue.put_back(job)
                 break
@@ -340,14 +352,13 @@ class Dispatcher:
 
     def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:
         """Frees the slot of an attempt, and settles its job."""
-        queue.finish(job, result, now_s, self._rng.random())
+        settlement = queue.finish(job, result, now_s, self._rng.random())
         self._slots.finish(queue, result.signal, now_s, result.settlement.duration_s or 0.0)
         self._count_bytes(queue, -len(job.body))
-        settlement = result.settlement
         if (newest := queue.open_requests.pop(job.key)) is not None:
             settlement = self._settle_newest(queue, newest, settlement)
         if not queue.open_requests and self._removed.get(job.destination) is queue:
-            self._slots.forget([self._removed.pop(job.destination)])
+            self._slots.forget([self._let_go(job.destination)])
         chains = self._may_chain(queue, settlement, now_s)
         self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
 

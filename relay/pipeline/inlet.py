@@ -7,7 +7,7 @@ its jobs get every second slot that becomes free.
 No claim keeps capacity from another. So claims that run at the same time may bring more jobs than the slots can start
 soon. The queue takes one claim's worth too many, and the rest is released.
 
-A database whose own jobs fail waits on the destination's waitlist instead (`relay.rules.databases.waitlist`).
+A database that `Backlogs.bars` waits on the destination's waitlist instead (`relay.rules.databases.waitlist`).
 """
 
 import math
@@ -64,8 +64,6 @@ class Inlet:
         ahead = rota is None and self._has_company and bool(backlogs.queue.waiting)
         if ahead:
             capacity = backlogs.queue.capacity_ahead(now_s, capacity)
-        if database in backlogs.queue.blame.suspects:
-            capacity = Capacity(min(1, capacity.jobs), min(1, capacity.retries))
         if capacity.jobs:
             self._claims[name], self._began_s = (capacity.jobs, ahead), now_s
             return capacity
@@ -91,9 +89,13 @@ class Inlet:
 
     def _accept_what_fits(self, jobs: Sequence[Job], now_s: float) -> None:
         queues = self._dispatcher.queues
+
+        def bars(name: str) -> bool:
+            return self._junction.backlogs(name).bars(self._database, now_s)
+
         claimed = {job.destination for job in jobs if not job.chained}
         room = {
-            name: self._claims[name][0] + queues[name].room(now_s)
+            name: 0 if bars(name) else self._claims[name][0] + queues[name].room(now_s)
             for name in claimed
             if name in self._claims and name in queues
         }

@@ -15,6 +15,7 @@ from relay.pipeline.dispatch import Dispatcher, Stages
 from relay.pipeline.payloads import PayloadBudget
 from relay.pipeline.queue import apply_resumes
 from relay.pipeline.slots import SharedSlots
+from relay.rules.databases.server_limits import Places
 from relay.rules.flow.flow_control import State
 
 
@@ -36,6 +37,8 @@ class Junction:
         #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
         #: jobs.
         self.on_call: dict[str, Callable[[], None]] = {}
+        #: For each of them that may sleep: the limit on the awake databases at its server.
+        self.places: dict[str, Places] = {}
         # For each database that is awake: the callback that makes it claim for a destination.
         self._wakes: dict[str, Callable[[str], None]] = {}
         self._backlogs: dict[str, Backlogs] = {}
@@ -46,6 +49,7 @@ class Junction:
         if (found := self._backlogs.get(name)) is None:
             found = self._backlogs[name] = Backlogs(
                 self.dispatcher.queues[name],
+                self.places,
                 wake=lambda database: self._wake(database, name),
                 call=lambda database: self._call(database, name),
             )
@@ -113,7 +117,7 @@ class Junction:
         """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
         now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
         for name, each in self._backlogs.items():
-            flow = each.queue.flow_of(database, now_s)
+            flow = each.queue.flow
             if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
                 # The probe is for another database, and this one may sleep through its failure.
                 found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
@@ -124,21 +128,21 @@ class Junction:
         now_s = time.monotonic()
         return any(each.waitlist.expects_call(now_s) for each in self._backlogs.values())
 
-    def recall(self, database: str, outages: Iterable[Outage]) -> None:
-        """Restores the outages that earlier runs have recorded in a database.
+    def recall(self, outages: Iterable[Outage]) -> None:
+        """Restores the failures that earlier runs have recorded in a database.
 
-        Each such destination waits for the rest of its Retry-After, and then begins with a single probe.
+        A destination whose breaker was not closed waits for the rest of its Retry-After, and then begins with a probe.
         """
         now_s, queues = time.monotonic(), self.dispatcher.queues
-        for name, failed_here, wait_s, age_s in outages:
+        for name, failures, wait_s, age_s in outages:
             if name not in queues:
                 continue
             flow = queues[name].flow
-            if flow.state(now_s) == "closed":
+            if failures is not None:
+                flow.failures = max(flow.failures, failures)
+            elif flow.state(now_s) == "closed":
                 flow.probe()
             flow.hold(now_s, wait_s or 0.0, since_s=now_s - (age_s or 0.0))
-            if failed_here:
-                queues[name].blame.failed.add(database)
             # `held` reports only destinations that have `Backlogs`, so this creates them.
             self.backlogs(name)
             self.dispatcher.reconsider(name)
@@ -147,6 +151,7 @@ class Junction:
         """Forgets a database that has left the list."""
         self.line_up(database, {})
         del self.on_call[database]
+        self.places.pop(database, None)
         for queue in self.dispatcher.queues.values():
             queue.forget(database)
 

@@ -1,20 +1,19 @@
 """The claimed jobs of one destination that wait for a slot, and how many more to claim ahead."""
 
 import asyncio
-import logging
 import math
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import asdict, replace
 
 from relay.model.claim import Capacity, Limit
-from relay.model.delivery import AttemptResult, Failure, Job, Key, Token
-from relay.model.destination import Destination
-from relay.rules.databases.failure_attribution import Blame
+from relay.model.delivery import AttemptResult, Failure, Job, Key, Settlement, Token
+from relay.model.destination import Destination, Tenancy
+from relay.pipeline.breaker_log import BreakerLog
 from relay.rules.flow.fair_slots import Account
 from relay.rules.flow.fleet_rate_limit import NO_SHARE
-from relay.rules.flow.flow_control import SHORTAGE_S, FlowControl, Signal
-from relay.telemetry import event
+from relay.rules.flow.flow_control import SHORTAGE_S, FlowControl
 from relay.telemetry.sources import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
@@ -28,22 +27,25 @@ _STALE_S = 1.0
 _RECENT_S = 600.0
 # Nothing is known of an endpoint that was just loaded, and it may hang.
 _FIRST_WINDOW = 4
+# Sifting goes from the oldest job on. So often it takes the newest instead, which may be behind thousands of bad ones.
+_NEWEST_EVERY_S = 10.0
+_TIMER_TICK_S = 0.001
 
 
 class DestinationQueue:
     """One destination: its flow control, its waiting jobs, and how fast its slots become free.
 
-    An endpoint belongs to one `database`. The queue of a configured destination has the jobs of all.
+    An endpoint belongs to one `database`. The queue of a configured destination has the jobs of all. `flow` is that
+    of an earlier queue of the endpoint.
     """
 
-    def __init__(self, destination: Destination, database: str = "") -> None:
+    def __init__(self, destination: Destination, database: str = "", flow: FlowControl | None = None) -> None:
         self.destination = destination
-        self.flow = FlowControl(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s)
-        self.blame = Blame()
+        self.flow = flow or FlowControl(self._slots, plans_probes=destination.tenancy is None)
         self._limit_share()
-        if destination.tenancy is not None:
+        self._configure_flow()
+        if destination.tenancy is not None and flow is None:
             self.flow.narrow(_FIRST_WINDOW)
-            self._follow_probing()
         #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
         tenant = f"{database} {destination.tenancy.tenant}" if destination.tenancy else ""
         self.account = Account(destination.name, tenant, database)
@@ -68,7 +70,9 @@ class DestinationQueue:
         #: The payload bytes of the jobs that wait or are in flight.
         self.bytes_held = 0
         self._timer: asyncio.TimerHandle | None = None
-        self._breaker_reported = False
+        self._timer_s = math.inf
+        self._log = BreakerLog(destination.name)
+        self._newest_s = -math.inf
         # The last failed attempt and when it ended, and the last delivery. They are kept by database, because a
         # receiver's answer is about its job, and must not be written to another database.
         self._last_failure: dict[str, tuple[float, Failure]] = {}
@@ -82,18 +86,21 @@ class DestinationQueue:
         old, self.destination = self.destination, destination
         if (old.rate_per_s_total is None) != (destination.rate_per_s_total is None):
             self._limit_share()
-        self.flow.configure(self._slots, destination.rate_per_s, destination.retry.retry_after_cap_s, time.monotonic())
-        self._follow_probing()
+        self._configure_flow()
 
-    def _follow_probing(self) -> None:
-        """Ends an endpoint's wait in memory, and allows only a probe if its row says so.
-
-        An endpoint is loaded only if its row allows a request, so any earlier wait is over.
-        """
-        if self.destination.tenancy is None:
+    def _configure_flow(self) -> None:
+        """Applies the limits. An endpoint's row plans its probes, so the row's state replaces any wait in memory."""
+        each, now_s = self.destination, time.monotonic()
+        self.flow.configure(
+            self._slots, each.rate_per_s, each.retry.retry_after_cap_s, now_s, deadline_s=each.deadline_s
+        )
+        if each.tenancy is None:
             return
-        self.flow.end_wait(time.monotonic())
-        if self.destination.tenancy.probing:
+        if each.tenancy.probing:
+            self.flow.sift(sifts=each.tenancy.sifts)
+        else:
+            self.flow.end_wait(now_s)
+        if each.tenancy.has_probe:
             self.flow.probe()
 
     @property
@@ -107,9 +114,11 @@ class DestinationQueue:
 
     def set_timer(self, now_s: float, on_time: Callable[["DestinationQueue"], None]) -> None:
         """Calls `on_time` when time alone frees capacity: a rate token, or the next probe after an outage."""
-        change_s = self.flow.next_change_s(now_s) if self._timer is None else None
-        if change_s:
+        change_s = self.flow.next_change_s(now_s)
+        if change_s and (self._timer is None or now_s + change_s < self._timer_s - _TIMER_TICK_S):
+            self.cancel_timer()
             self._timer = asyncio.get_running_loop().call_later(change_s, self._on_timer, on_time)
+            self._timer_s = now_s + change_s
 
     def _on_timer(self, on_time: Callable[["DestinationQueue"], None]) -> None:
         self._timer = None
@@ -163,6 +172,16 @@ class DestinationQueue:
         self.waiting, self.waiting_retries, self.undecided = deque(), 0, {}
         return jobs
 
+    def pop_given_up(self, now_s: float) -> list[Job]:
+        """Removes and returns the waiting jobs that other replicas may be able to send sooner."""
+        if self.flow.gives_up(now_s):
+            return self.pop_all()
+        if not (self.waiting_retries and self.flow.gives_up(now_s, retry=True)):
+            return []
+        retries = [job for job in self.waiting if job.is_retry]
+        self.waiting, self.waiting_retries = deque(job for job in self.waiting if not job.is_retry), 0
+        return retries
+
     def pop_of(self, database: str) -> list[Job]:
         """Removes and returns the waiting and undecided jobs of one database."""
         jobs = [job for job in (*self.waiting, *self.undecided.values()) if job.database == database]
@@ -176,20 +195,16 @@ class DestinationQueue:
         """Whether a claimed job of a database has not started yet."""
         return any(job.database == database for job in (*self.waiting, *self.undecided.values()))
 
-    def has_request(self, database: str) -> bool:
-        """Whether a request of a database is open."""
-        return any(its == database for _, _, its in self.open_requests)
+    @property
+    def databases(self) -> set[str]:
+        """The databases that have an open request, or a job that waits for one."""
+        return {database for _, _, database in self.open_requests} | {job.database for job in self.waiting}
 
     def forget(self, database: str) -> None:
         """Forgets the attempts of a database that has left the list."""
         self._last_failure.pop(database, None)
         self._delivered_s.pop(database, None)
-        self.blame.forget(database)
-
-    def resume(self, at_s: float, now_s: float) -> bool:
-        """Ends the waits that began before an operator's resume at `at_s`. Returns whether there was one."""
-        ended = [each.resume(at_s, now_s) for each in (self.flow, *self.blame.breakers.values())]
-        return any(ended)
+        self._log.forget(database)
 
     def holds_back(self, now_s: float, *, retry: bool) -> bool:
         """Whether a further job would have to wait for long, for flow control or for the connection budget."""
@@ -217,17 +232,18 @@ class DestinationQueue:
                 return job
         return None
 
-    def start(self, job: Job, now_s: float) -> None:
-        """Takes a slot for the request of a job."""
-        self.flow.take(now_s, retry=job.is_retry)
+    def start(self, job: Job, now_s: float) -> Job:
+        """Takes a slot for the request of a job. Returns the job, marked if its attempt is an extra one."""
+        extra = self.flow.take(now_s, retry=job.is_retry)
         self.open_requests[job.key] = None
+        return replace(job, extra=True) if extra else job
 
     def cut_off(self, job: Job) -> Job | None:
         """Frees the slot of a request that was cut off.
 
         If the job was claimed again while the request was open, returns the newest claim.
         """
-        self.flow.release(retry=job.is_retry)
+        self.flow.release(retry=job.is_retry, extra=job.extra)
         return self.open_requests.pop(job.key)
 
     def capacity(self, now_s: float, *, slots: int | None = None, ahead: bool = True) -> Capacity:
@@ -235,7 +251,20 @@ class DestinationQueue:
         self._claim_asked = False
         prefetch = self._prefetch(now_s) if ahead else 0
         jobs = (self.flow.free(now_s) if slots is None else slots) + prefetch - self._queued(now_s)
-        return Capacity(max(0, jobs), max(0, min(jobs, self._retry_room(now_s, prefetch))))
+        retries = max(0, min(jobs, self._retry_room(now_s, prefetch)))
+        return Capacity(max(0, jobs), retries, self._look_for_newest(now_s, probe=retries > 0) if jobs > 0 else 0.0)
+
+    def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
+        """Returns `Capacity.newest_s` for a claim. An endpoint's probes alternate between its oldest and newest job."""
+        tenancy = self.destination.tenancy
+        if probe and tenancy is not None and tenancy.probing:
+            return math.inf if tenancy.failures % 2 else 0.0
+        if not self.flow.sifts:
+            self._newest_s = -math.inf
+        elif not probe and (since_s := now_s - self._newest_s) >= _NEWEST_EVERY_S:
+            self._newest_s = now_s
+            return since_s
+        return 0.0
 
     def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
         """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
@@ -301,65 +330,44 @@ class DestinationQueue:
         period_s = now_s - self._counted_since_s
         return (self._finished_per_s + self._finished / period_s) / 2 if period_s > _AHEAD_S else self._finished_per_s
 
-    def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> None:
-        """Frees the slot of a finished attempt; logs once when the circuit breaker opens, and once when it closes."""
-        signal, took_s = result.signal, result.settlement.duration_s or 0.0
-        if signal != "success" or self.blame.failed:
-            signal = self._judge(job.database, result, now_s, rng)
-        self.flow.finish(signal, now_s, rng, result.retry_after_s, retry=job.is_retry, took_s=took_s)
+    def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
+        """Frees the slot of a finished attempt, and returns what to write about it."""
+        settlement, took_s = result.settlement, result.settlement.duration_s or 0.0
+        self.flow.finish(
+            result.signal, now_s, rng, result.retry_after_s, retry=job.is_retry, extra=job.extra, took_s=took_s
+        )
         self._finished += 1
         if now_s - self._counted_since_s > _AHEAD_S:
             self._finished_per_s = self._rate_per_s(now_s)
             self._finished, self._counted_since_s = 0, now_s
-        if result.settlement.failure is not None:
-            self._last_failure[job.database] = now_s, result.settlement.failure
-        elif result.settlement.status == "done":
+        if settlement.failure is not None:
+            self._last_failure[job.database] = now_s, settlement.failure
+        elif settlement.status == "done":
             self._delivered_s[job.database] = now_s
         if (tenancy := self.destination.tenancy) is not None:
-            # The attempt went to an earlier version of the endpoint. Its row ignores that answer, so no retry or change
-            # would end a wait that the answer has caused.
-            if (health := result.settlement.health) is not None and health.version != tenancy.version:
-                self.flow.end_wait(now_s)
-            return  # a customer's outage is nothing for the operator's log
-        if signal == "success" and not self._breaker_reported:
-            return
-        state = self.flow.state(now_s)
-        if state == "open" and not self._breaker_reported:
-            self._breaker_reported = True
-            failure = result.settlement.failure
-            why, trace_id = (failure.detail, failure.trace_id) if failure else (None, None)
-            event(logging.WARNING, "breaker_opened", destination=self.destination.name, trace_id=trace_id, why=why)
-        elif state == "closed" and self._breaker_reported:
-            self._breaker_reported = False
-            event(logging.INFO, "breaker_closed", destination=self.destination.name)
+            return self._for_endpoint(settlement, tenancy, now_s)  # its outage is nothing for the operator's log
+        if result.signal != "success" or self._log.awaits_success:
+            self._log.record(self.flow, job.database, result, now_s)
+        return settlement
 
-    def _judge(self, database: str, result: AttemptResult, now_s: float, rng: float) -> Signal:
-        """Returns what an attempt says about the destination; logs when a database gets or loses its own breaker."""
-        failure, had_breaker = result.settlement.failure, database in self.blame.breakers
-        by_job = result.signal == "failure" and failure is not None and (failure.status or 0) // 100 == 5
-        closed = self.flow.state(now_s) == "closed"
-        signal = self.blame.judge(
-            database, result.signal, now_s, rng, by_job=by_job and not result.retry_after_s, closed=closed
-        )
-        name = self.destination.name
-        if failure is not None and not had_breaker and database in self.blame.breakers:
-            why, trace_id = failure.detail, failure.trace_id
-            event(
-                logging.WARNING,
-                "database_breaker_opened",
-                database=database,
-                destination=name,
-                trace_id=trace_id,
-                why=why,
-            )
-        elif had_breaker and database not in self.blame.breakers:
-            event(logging.INFO, "database_breaker_closed", database=database, destination=name)
-        return signal
+    def _for_endpoint(self, settlement: Settlement, tenancy: Tenancy, now_s: float) -> Settlement:
+        """Adds what flow control knows to the `health` that an attempt writes to its endpoint's row."""
+        if (health := settlement.health) is None:
+            return settlement
+        if health.version != tenancy.version:
+            # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
+            self.flow.end_wait(now_s)
+        sifts, learned = self.flow.sifts, self.flow.learned(now_s)
+        if sifts and settlement.job.extra:
+            return replace(settlement, health=None)  # it would postpone the next probe
+        if sifts or learned:
+            return replace(settlement, health=replace(health, erred=health.erred or sifts, learned=learned))
+        return settlement
 
     def slots(self) -> Slots:
         """The used slots, the limit and the flow control's state."""
-        state = self.flow.state(time.monotonic())
-        return Slots(self.destination.name, self.flow.in_flight, self._slots, state)
+        flow, now_s = self.flow, time.monotonic()
+        return Slots(self.destination.name, flow.in_flight, self._slots, flow.state(now_s), flow.learned(now_s))
 
     def outcome(self, since_s: float, database: str = "") -> tuple[Destination, str | None] | None:
         """The outcome of a database's attempts since then, as `Fleet.report` expects it; None if none has ended."""
@@ -369,22 +377,13 @@ class DestinationQueue:
             return self.destination, last[1].detail
         return None
 
-    def flow_of(self, database: str, now_s: float) -> FlowControl:
-        """Returns the breaker that decides for a database: the destination's, or that of its own failures."""
-        return self.flow if self.flow.wait_s(now_s) else self.blame.breakers.get(database, self.flow)
-
     def abnormal(self, now_s: float, now_epoch_s: float, database: str = "") -> dict[str, object]:
         """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
         """
-        found: dict[str, object] = {}
-        flow = self.flow_of(database, now_s)
-        if (state := flow.state(now_s)) != "closed":
-            found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
-        if state == "held":
-            found["since"] = now_epoch_s - (now_s - flow.since_s)
-        if self.backlog and (self.destination.max_in_flight_total or self.destination.rate_per_s_total):
+        found, each = self._flow_state(now_s, now_epoch_s), self.destination
+        if self.backlog and (each.max_in_flight_total or each.rate_per_s_total or "learned" in found):
             found["limited"] = True
         if limit := self._limit(now_s):
             found["limit"] = limit
@@ -403,6 +402,20 @@ class DestinationQueue:
             }
         return found
 
+    def _flow_state(self, now_s: float, now_epoch_s: float) -> dict[str, object]:
+        flow, found = self.flow, dict[str, object]()
+        if (state := flow.state(now_s)) != "closed":
+            found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
+        elif flow.failures:
+            found["failures"] = flow.failures
+        if state == "held":
+            found["since"] = now_epoch_s - (now_s - flow.since_s)
+        if flow.sifts:
+            found["sifts"] = True
+        if learned := flow.learned(now_s):
+            found["learned"] = asdict(learned)
+        return found
+
     def _short_of(self, now_s: float) -> Limit | None:
         """Returns the replica's own shortage that keeps jobs from starting: "resources", "connections" or None."""
         if self.flow.is_short(now_s - SHORTAGE_S):  # also between the end of one shortage and the next try
@@ -411,7 +424,8 @@ class DestinationQueue:
 
     def _limit(self, now_s: float) -> Limit | None:
         """Returns the limit for which due jobs wait, if it is not `max_in_flight`."""
-        if self.backlog and self.flow.lacks_tokens(now_s):
+        has_rate = self.destination.rate_per_s is not None or self.destination.rate_per_s_total is not None
+        if self.backlog and has_rate and self.flow.lacks_tokens(now_s):
             return "rate"
         total = self.destination.max_in_flight_total
         return "total" if self.backlog and total is not None and self.flow.in_flight >= total else self.limit
@@ -423,4 +437,6 @@ def apply_resumes(queues: Mapping[str, DestinationQueue], ages_s: Mapping[str, f
     `ages_s` says how long ago each destination was resumed, as read by a statement that was sent at `asked_s`.
     """
     now_s = time.monotonic()
-    return {name for name, age_s in ages_s.items() if name in queues and queues[name].resume(asked_s - age_s, now_s)}
+    return {
+        name for name, age_s in ages_s.items() if name in queues and queues[name].flow.resume(asked_s - age_s, now_s)
+    }

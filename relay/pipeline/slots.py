@@ -1,15 +1,18 @@
 """Applies the rule of fair slots to the queues of a dispatcher."""
 
 import asyncio
+import math
 import time
 from collections.abc import Callable, Iterable
 
 from relay.model.claim import Capacity
+from relay.model.delivery import Signal
 from relay.pipeline.queue import DestinationQueue
-from relay.rules.flow.fair_slots import RECENT_S, FairSlots
-from relay.rules.flow.flow_control import Signal
+from relay.rules.flow.fair_slots import CROWD_ABOVE, RECENT_S, FairSlots
 
 _LAPSE_S = 1.0
+# Endpoints leave the cache when they are part of a crowd, so it would seem to be gone at once.
+_CROWD_LASTS_S = 10.0
 
 
 class SharedSlots:
@@ -29,6 +32,13 @@ class SharedSlots:
         # The queues that may hold spare slots, and since when; the oldest first.
         self._spare: dict[DestinationQueue, float] = {}
         self._lapse_timer: asyncio.TimerHandle | None = None
+        self._crowd_until_s = -math.inf
+
+    def in_crowd(self, now_s: float, joining: int = 0) -> bool:
+        """Whether the failing destinations are a crowd together with `joining` more, or lately were."""
+        if self.rule.failing + joining > CROWD_ABOVE:
+            self._crowd_until_s = now_s + _CROWD_LASTS_S
+        return now_s < self._crowd_until_s
 
     def reserve(self, queue: DestinationQueue, now_s: float) -> Capacity:
         """Takes the slots for a claim, as far as the rule grants them; returns how many jobs may be claimed."""

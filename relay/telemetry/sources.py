@@ -3,18 +3,20 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from relay.model.destination import Learned
 from relay.model.sleep import Rest
 from relay.telemetry.tally import Gauge, Tally
 
 
 @dataclass(frozen=True, slots=True)
 class Slots:
-    """The slots of one destination: how many are in use, how many there are, and the state of its circuit breaker."""
+    """The slots of one destination: how many are in use, how many there are, and what its flow control knows."""
 
     destination: str
     used: int
     limit: int
     state: str
+    learned: Learned | None = None
 
 
 @dataclass(frozen=True, slots=True)

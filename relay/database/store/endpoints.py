@@ -53,9 +53,10 @@ class EndpointStore:
         next_due_s, probe_in_s = (math.inf if each is None else each for each in (row.next_due_s, row.probe_in_s))
         return row.into(Polled, next_due_s=next_due_s, probe_in_s=probe_in_s)
 
-    async def walk(self, after: str, *, limit: int, wanted: int) -> Walked:
+    async def walk(self, after: str, *, limit: int, wanted: int, sifts: bool = True) -> Walked:
         """Visits at most `limit` endpoints with pending jobs, until it has found `wanted` with due ones."""
-        [found] = await self._database.transact(("endpoint_walk", {"after": after, "limit": limit, "wanted": wanted}))
+        parameters = {"after": after, "limit": limit, "wanted": wanted, "sifts": sifts}
+        [found] = await self._database.transact(("endpoint_walk", parameters))
         return Walked(
             due=[row.name for row in found if row.due],
             overdue=[row.name for row in found if row.overdue],

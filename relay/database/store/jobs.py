@@ -14,7 +14,7 @@ from relay.database.statements import Parameters
 from relay.database.store import lanes, rows
 from relay.database.store.bisect import bisect
 from relay.database.store.wake import wake
-from relay.model.claim import Claimed, FirstDue, Range, Reclaimed, Settled
+from relay.model.claim import Capacity, Claimed, Cursor, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.endpoint import EndpointPolicy
@@ -123,6 +123,16 @@ class Store:
         """
         [found] = await self.database.transact(("first_due", {"known": list(known)}))
         return rows.first_due(found)
+
+    async def last_due(self, capacities: Mapping[str, Capacity]) -> list[FirstDue]:
+        """Returns the position before the newest due job that each of these capacities asks for."""
+        parameters = {
+            "destinations": list(capacities),
+            "retries": [each.retries > 0 for each in capacities.values()],
+            "within_s": [each.newest_s for each in capacities.values()],
+        }
+        [found] = await self.database.transact(("last_due", parameters))
+        return [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id)) for row in found]
 
     async def newest_due(self, *, limit: int) -> list[str]:
         """Returns the destinations that have a due job among the newest `limit` jobs, unless they are paused."""

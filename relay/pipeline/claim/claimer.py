@@ -6,6 +6,7 @@ from relay.database.store.jobs import Store
 from relay.model.delivery import Job
 from relay.pipeline.claim.plan import LongClaim, ShortClaim
 from relay.pipeline.claim.policy import ClaimPolicy
+from relay.pipeline.claim.search import with_newest, without_newest
 
 
 class Claimer:
@@ -34,9 +35,12 @@ class Claimer:
             self._on_claimed(jobs, claim.began_s)
             self._policy.on_short_claim(claim, jobs, more=more)
             return
+        wanted = {turn.name: turn.capacity for turn in claim.turns if turn.capacity.newest_s}
+        newest = await self._store.last_due(wanted) if wanted else []
+        ranges = with_newest(claim.ranges, newest)
         if claim.totals:
-            claimed = await self._store.claim_within(claim.totals, claim.ranges, payload_bytes=claim.payload_bytes)
+            claimed = await self._store.claim_within(claim.totals, ranges, payload_bytes=claim.payload_bytes)
         else:
-            claimed = await self._store.claim(claim.ranges, payload_bytes=claim.payload_bytes)
+            claimed = await self._store.claim(ranges, payload_bytes=claim.payload_bytes)
         self._on_claimed(claimed.jobs, claim.began_s)
-        self._policy.on_long_claim(claim, claimed)
+        self._policy.on_long_claim(claim, without_newest(claimed, newest))

@@ -4,10 +4,11 @@ The due index keeps the first attempts and the retries of each priority in a ran
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from relay.model.claim import START, Capacity, Cursor, FirstDue, Range, Scanned
+from relay.model.claim import START, Capacity, Claimed, Cursor, FirstDue, Range, Scanned
 from relay.rules.scans.lookback import Overlap
 from relay.text.times import EARLIEST
 
@@ -150,6 +151,23 @@ class Search:
         """How many rows of a range to read: none of retries if no retry may start."""
         wanted = capacity.retries if retries else capacity.jobs
         return wanted and min(WIDEST, max(self._width, wanted))
+
+
+def with_newest(ranges: Sequence[Range], newest: Sequence[FirstDue]) -> Sequence[Range]:
+    """Returns the ranges, behind a range of one row for each of the `newest` jobs."""
+    if not newest:
+        return ranges
+    before = {(each.destination, each.priority, each.retries): each.before for each in newest}
+    keyed = ((each, (each.destination, each.priority, each.retries)) for each in ranges)
+    return [*(replace(each, after=before[key], width=1) for each, key in keyed if key in before), *ranges]
+
+
+def without_newest(claimed: Claimed, newest: Sequence[FirstDue]) -> Claimed:
+    """Leaves the ranges of `with_newest` out of what was scanned, since no search must continue behind them."""
+    if not newest:
+        return claimed
+    ids = {each.before.id + 1 for each in newest}
+    return replace(claimed, scanned=[each for each in claimed.scanned if each.rows > 1 or each.last.id not in ids])
 
 
 def _range_keys(turn: int) -> list[_RangeKey]:

@@ -65,6 +65,8 @@ class EndpointCache:
         # When each endpoint last had work, the earliest first.
         self._used_s: OrderedDict[str, float] = OrderedDict()
         self._probing: set[str] = set()
+        #: The endpoints that get extra first attempts. Their rows change without a new version.
+        self.sifting: set[str] = set()
         self._logged_s = -math.inf
         self._last_unusable = -math.inf, ""
         #: How often an endpoint had due jobs and could not be used, since the start.
@@ -98,6 +100,7 @@ class EndpointCache:
                 continue
             self._use(each.name, now_s)
             (self._probing.add if each.probing else self._probing.discard)(each.name)
+            (self.sifting.add if each.sifts else self.sifting.discard)(each.name)
         self._served.update(usable, removed=())
         return [each.name for each in usable]
 
@@ -124,16 +127,22 @@ class EndpointCache:
 
     def end_probing(self, name: str) -> None:
         """Charges the attempts of an endpoint again, since it has answered."""
+        self.sifting.discard(name)
         if name in self._probing and (tenancy := self._tenancy(name)) is not None:
             self._probing.remove(name)
-            answering = replace(tenancy, failures=0, probing=False)
+            answering = replace(tenancy, failures=0, probing=False, has_probe=False, sifts=False)
             self._served.update([replace(self._served[name], tenancy=answering)], removed=())
 
     def drop(self, names: Sequence[str]) -> None:
         """Serves these endpoints no more. Their waiting jobs are released, and their open requests finish."""
         if cached := [name for name in names if self._used_s.pop(name, None) is not None]:
             self._probing.difference_update(cached)
+            self.sifting.difference_update(cached)
             self._served.update((), removed=cached)
+
+    def drop_idle(self, names: Iterable[str]) -> None:
+        """Drops those of these endpoints that have no work."""
+        self.drop([name for name in names if not self._is_busy(name)])
 
     def trim(self) -> None:
         """Drops endpoints without work, the oldest first. If too many are busy, the oldest of these make room too."""

@@ -35,6 +35,8 @@ _AT_ONCE_IF_CONGESTED = 20
 _NO_ROOM_S = 0.005
 # The walk finds those that do not fit.
 _MOST_WANTED = 2_000
+# An endpoint that sifts is loaded again so often, since another replica may have had a success.
+_RELOAD_S = 1.0
 
 
 class Claims(Protocol):
@@ -56,6 +58,7 @@ class EndpointScout:
 
     `seal` encrypts endpoints that were written in SQL, and `on_chores` is called when a replica has to look after the
     jobs of an endpoint. `congested` returns whether requests wait for their turn to open a connection.
+    `in_crowd` returns whether too many endpoints fail for any to sift, if so many more were loaded.
     """
 
     def __init__(
@@ -68,6 +71,7 @@ class EndpointScout:
         seal: Callable[[Sequence[str]], Awaitable[int]],
         on_chores: Callable[[], None],
         congested: Callable[[], bool],
+        in_crowd: Callable[[int], bool],
     ) -> None:
         self._store = store
         self._cache = cache
@@ -77,6 +81,8 @@ class EndpointScout:
         self._seal = seal
         self._on_chores = on_chores
         self._congested = congested
+        self._in_crowd = in_crowd
+        self._next_reload_s = math.inf
         # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
         self._wanted: dict[str, None] = {}
         self._walked: dict[str, bool] = {}
@@ -123,10 +129,23 @@ class EndpointScout:
         # Waiting for more room gives larger batches.
         if 0 < min(len(self._wanted) + len(self._walked), at_once // 2) <= room:
             await self._load_found(room)
+        await self._reload_sifting()
         self._cache.trim()
         if self._wanted or self._walked:
             return _NO_ROOM_S
-        return max(0.0, min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s) - time.monotonic())
+        next_s = min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s, self._next_reload_s)
+        return max(0.0, next_s - time.monotonic())
+
+    async def _reload_sifting(self) -> None:
+        """Keeps an endpoint that sifts only while it has first attempts, and its row allows them."""
+        if time.monotonic() >= self._next_reload_s:
+            self._cache.drop_idle(self._cache.sifting)
+            if names := list(self._cache.sifting):
+                loaded = await self._load(names)
+                self._cache.drop([name for name in names if name not in loaded])
+            self._next_reload_s = math.inf
+        if self._cache.sifting:
+            self._next_reload_s = min(self._next_reload_s, time.monotonic() + _RELOAD_S)
 
     async def _poll_and_plan(self) -> None:
         # A call of `poll_in` during the statements counts. If one of them fails, the next poll is due at once.
@@ -174,7 +193,7 @@ class EndpointScout:
 
     async def _walk(self) -> None:
         began_s = time.monotonic()
-        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=_AT_ONCE)
+        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=_AT_ONCE, sifts=not self._in_crowd(0))
         took_s = time.monotonic() - began_s
         overdue = set(walked.overdue)
         self._walked = {name: name in overdue for name in walked.due if name not in self._cache}
@@ -196,6 +215,9 @@ class EndpointScout:
 
     async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
         found = await self._store.load(names, probes=probes)
+        sifting = [each.name for each in found if each.sifts]
+        if sifting and self._in_crowd(sum(name not in self._cache for name in sifting)):
+            found = [each._replace(sifts=False) for each in found if each.has_probe or not each.sifts]
         loaded, usual = self._cache.add(found), {each.name for each in found if each.usual}
         for name in loaded:
             self._claims.expect(name, only_usual=name in usual)

@@ -34,7 +34,7 @@ class Places:
     """
 
     def __init__(self, size: int, on_place: Callable[[str], None], shuffle: Shuffle | None = None) -> None:
-        self._size = size
+        self.size = size
         self._on_place = on_place
         self._shuffle = shuffle
         self._lines: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
@@ -51,7 +51,7 @@ class Places:
         """Returns whether the database has a place. Otherwise it waits in the line of its most urgent need so far."""
         if name in self._since_s:
             return True
-        if len(self._since_s) + len(self._leaving) < self._size:
+        if len(self._since_s) + len(self._leaving) < self.size:
             self._since_s[name] = now_s
             return True
         if not self._needs:
@@ -67,7 +67,7 @@ class Places:
         self._leave_line(name)
         self._since_s.pop(name, None)
         self._leaving.pop(name, None)
-        if self._needs and len(self._since_s) + len(self._leaving) < self._size:
+        if self._needs and len(self._since_s) + len(self._leaving) < self.size:
             following = self._next(self._next_line(now_s))
             self._since_s[following] = self._moved_s = now_s
             self._on_place(following)

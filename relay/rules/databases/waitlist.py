@@ -1,14 +1,12 @@
 """The databases whose jobs one destination holds back, and which of them it next wakes for a claim (a *call*).
 
-A database waits here while it sleeps, or while its failures keep it from claiming
-(`relay.rules.databases.failure_attribution`). The destination calls as many databases as it could start jobs. So during
-an outage each probe wakes one database, however many wait. A database keeps its position until it has claimed. Probes
-go first to databases that have not failed.
+A database waits here while it sleeps, or while too many others have a request open. The destination calls as many
+databases as it could start jobs. So during an outage each probe wakes one database, however many wait. A database keeps
+its position until it has claimed.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable
 
-from relay.rules.databases.failure_attribution import Blame
 from relay.rules.flow.flow_control import FlowControl
 
 #: A called database may be silent, or wait for a place. After so long, the next one is called as well.
@@ -16,14 +14,10 @@ LAPSE_S = 2.0
 
 
 class Waitlist:
-    """The databases that wait for room at one destination. `now_s` is any monotonic clock in seconds.
+    """The databases that wait for room at one destination. `now_s` is any monotonic clock in seconds."""
 
-    `rivals` are the databases that are awake, and take turns to claim for the destination.
-    """
-
-    def __init__(self, flow: FlowControl, blame: Blame) -> None:
+    def __init__(self, flow: FlowControl) -> None:
         self._flow = flow
-        self._blame = blame
         #: Each database, and whether it has only retries.
         self.line: dict[str, bool] = {}
         #: Those of them that were called, and when.
@@ -39,55 +33,40 @@ class Waitlist:
         self.line.pop(database, None)
         self.called.pop(database, None)
 
-    def bars(self, database: str, now_s: float, rivals: Collection[str]) -> bool:
-        """Whether a database must wait for a call because of its failures."""
-        if database not in self._blame.failed:
-            return False
-        if self._blame.wait_s(database, now_s):
-            return True
-        if self._flow.state(now_s) == "closed" or self._is_expected(database, now_s):
-            return False
-        return any(each != database for each in rivals) or self.has_probe_for_other(database, now_s)
-
-    def has_probe_for_other(self, database: str, now_s: float) -> bool:
-        """Whether the breaker is not closed, and another database already waits to send the next probe.
+    def has_probe_for_other(self, database: str, now_s: float, *, retry: bool) -> bool:
+        """Whether a job could only be the next probe, and another database already waits to send that.
 
         Without this test, every database that is visited before the probe is sent would wake for it.
         """
-        return self._flow.state(now_s) != "closed" and any(each != database for each in self.line)
+        needs_probe = self._flow.state(now_s) != "closed" and (retry or not self._flow.sifts)
+        return needs_probe and any(each != database for each in self.line)
 
-    def call(self, now_s: float, rivals: Collection[str]) -> list[str]:
-        """Returns the databases to call now."""
-        flow, failed = self._flow, self._blame.failed
+    def call(self, now_s: float, *, has_rivals: bool, may_send: Callable[[str], bool]) -> list[str]:
+        """Returns the databases to call now. Rivals are databases that are awake, and take turns to claim."""
+        flow = self._flow
         free = {retries: flow.free_alone(now_s, retry=retries) for retries in (False, True)}
-        closed = flow.state(now_s) == "closed"
-        if closed and rivals and flow.is_moving(now_s):
+        if has_rivals and flow.is_moving(now_s):
             # Databases that are awake take each slot or token at once, so none would ever be seen free.
-            free = {retries: max(1, each) for retries, each in free.items()}
-        expected = sum(self._is_expected(each, now_s) for each in self.called)
+            closed = flow.state(now_s) == "closed"
+            free = {False: max(free[False], closed or flow.sifts), True: max(free[True], closed)}
+        expected = sum(self.is_expected(each, now_s) for each in self.called)
         if expected >= free[False]:
             return []
-        waiting = [each for each in self.line if each not in self.called and not self._blame.wait_s(each, now_s)]
-        if not closed:
-            preferred = [each for each in waiting if each not in failed]
-            waiting = preferred if preferred or not failed.issuperset(rivals) else waiting
         calls: list[str] = []
-        for database in waiting:
-            if expected + len(calls) < free[self.line[database]]:
+        for database, retries in self.line.items():
+            if database not in self.called and expected + len(calls) < free[retries] and may_send(database):
                 calls.append(database)
         self.called |= dict.fromkeys(calls, now_s)
         return calls
 
     def expects_call(self, now_s: float) -> bool:
-        """Whether a database in the line waits only for its turn, and not for the end of an outage.
+        """Whether a database in the line waits only for its turn or for a full receiver, and not for an outage."""
+        flow = self._flow
+        if flow.sifts and flow.wait_s(now_s):
+            return not all(self.line.values())
+        wait_s = flow.wait_s(now_s)
+        return bool(self.line) and (not wait_s or flow.has_answered_lately(now_s + wait_s))
 
-        After a failed probe, one that has not failed waits for the next. Otherwise the jobs of another could make the
-        destination seem down in every run.
-        """
-        waiting = {each for each in self.line if not self._blame.wait_s(each, now_s)}
-        if not self._flow.wait_s(now_s):
-            return bool(waiting)
-        return self._flow.is_first_wait(now_s) and bool(self._blame.failed) and not waiting <= self._blame.failed
-
-    def _is_expected(self, database: str, now_s: float) -> bool:
+    def is_expected(self, database: str, now_s: float) -> bool:
+        """Whether a database was called, and may still come."""
         return database in self.called and now_s - self.called[database] < LAPSE_S

@@ -48,7 +48,7 @@ import math
 from collections import OrderedDict
 from typing import Literal
 
-from relay.rules.flow.flow_control import Signal
+from relay.model.delivery import Signal
 
 Standing = Literal["answering", "slow", "untried", "faltering", "failing"]
 
@@ -125,7 +125,9 @@ class FairSlots:
         self._most = most_for_one(size)
         self._eighth = size - self._most
         self._held_untried = self._held_slow = self._held_failing = 0
-        self._holders = self._slow_holders = self._failing = 0
+        self._holders = self._slow_holders = 0
+        #: The faltering and failing destinations.
+        self.failing = 0
         # The line that was served longest ago comes first.
         self._lines: dict[Standing, OrderedDict[Account, None]] = {
             standing: OrderedDict() for standing in ("answering", "untried", "slow", "faltering", "failing")
@@ -136,7 +138,7 @@ class FairSlots:
     @property
     def crowded(self) -> bool:
         """Whether the faltering and failing destinations are a crowd."""
-        return self._failing > CROWD_ABOVE
+        return self.failing > CROWD_ABOVE
 
     def available(self, account: Account, now_s: float) -> int:
         """How many more slots the destination would get now."""
@@ -178,7 +180,7 @@ class FairSlots:
                 # A success does not count against the crowd's rate, so a crowd that recovers is not slowed down.
                 self._round_left += account.fails and self.crowded
                 self._stand(account, standing)
-        elif outcome in {"failure", "outage"}:
+        elif outcome in {"error", "failure", "outage"}:
             self._stand(account, "faltering" if account.falters_left else "failing")
             account.falters_left = max(0, account.falters_left - 1)
 
@@ -296,7 +298,7 @@ class FairSlots:
     def _stand(self, account: Account, standing: Standing) -> None:
         held, fails = account.held, standing in {"faltering", "failing"}
         self._count(account, -held)
-        self._failing += fails - account.fails
+        self.failing += fails - account.fails
         account.standing, account.fails, account.slow = standing, fails, standing == "slow"
         self._count(account, held)
         if not fails:

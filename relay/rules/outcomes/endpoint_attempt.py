@@ -15,9 +15,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Health, Result, Settlement
-from relay.model.destination import Destination, Tenancy
+from relay.model.destination import Destination, Learned, Tenancy
 
-# An abandoned or misconfigured endpoint answers every job with one of these.
+# An abandoned or misconfigured endpoint answers every job with one of these, and a working one may answer some so.
 _UNUSABLE = frozenset({*range(300, 400), 401, 403, 404, 405})
 # The job that got a 410 must be due when a person has enabled the endpoint. It still waits a little, because the
 # endpoint is not disabled while an application has locked its row.
@@ -28,7 +28,8 @@ class EndpointOutcome(NamedTuple):
     """What the attempts of one settle say about an endpoint.
 
     `failures` came after the last answer, and `error` is that of the last attempt; None if it delivered. The endpoint
-    has asked for a pause of `wait_s`, if any, and the job of the last attempt is due again in `retry_s`.
+    has asked for a pause of `wait_s`, if any, and the job of the last attempt is due again in `retry_s`. `erred` and
+    `learned` are those of the last attempt's `Health`.
     """
 
     name: str
@@ -40,6 +41,8 @@ class EndpointOutcome(NamedTuple):
     error: str | None = None
     wait_s: float | None = None
     retry_s: float = 0.0
+    erred: bool = False
+    learned: Learned | None = None
 
 
 def concealed(result: Result) -> Result:
@@ -55,13 +58,14 @@ def judged(attempt: AttemptResult, result: Result, destination: Destination, ten
     if signal == "neutral":
         return attempt
     if isinstance(result, Answer) and result.status in _UNUSABLE:
-        signal = "failure"
+        signal = "error"
     asked_s = None if settlement.pauses else attempt.retry_after_s
     wait_s = min(asked_s, destination.retry.retry_after_cap_s) if asked_s else None
-    health = Health(tenancy.version, answered=signal == "success", gone=settlement.pauses, wait_s=wait_s)
+    erred = signal == "error"
+    health = Health(tenancy.version, answered=signal == "success", gone=settlement.pauses, wait_s=wait_s, erred=erred)
     if health.gone:
         settlement = replace(settlement, delay_s=min(settlement.delay_s, _GONE_DELAY_S))
-    if tenancy.probing and not health.answered:
+    if tenancy.probing and not (health.answered or settlement.job.extra):
         settlement = replace(settlement, status="pending", delay_s=0.0, charged=False, holds_lane=False)
     return AttemptResult(replace(settlement, pauses=False, health=health), signal, attempt.retry_after_s)
 
@@ -83,5 +87,7 @@ def outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
             error=each.failure.detail if each.failure else None,
             wait_s=max(before.wait_s or 0.0, health.wait_s or 0.0) or None,
             retry_s=each.delay_s,
+            erred=health.erred,
+            learned=health.learned,
         )
     return list(found.values())

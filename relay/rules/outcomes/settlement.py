@@ -10,7 +10,8 @@
 | Unauthorized                | pending, the attempt not charged                                       |
 
 A dead job blocks its lane if the destination's `on_dead` is `block`, unless it is marked as a redrive: then later jobs
-were delivered before. No outcome loses a job.
+were delivered before. No outcome loses a job. An extra attempt makes no dead letter, since the receiver may be failing
+every job: the job keeps one more attempt.
 """
 
 from typing import assert_never
@@ -69,6 +70,11 @@ def decide(
     match outcome:
         case Failed(error_class, detail, retry_after_s) if job.attempts < max_attempts:
             backoff_s = delay_s(retry, job.attempts, rng, retry_after_s)
+            return Settlement(
+                job, "pending", delay_s=backoff_s, failure=failure(error_class, detail), duration_s=duration_s
+            )
+        case Failed(error_class, detail) | Refused(error_class, detail) if job.extra:
+            backoff_s = delay_s(retry, job.attempts, rng)
             return Settlement(
                 job, "pending", delay_s=backoff_s, failure=failure(error_class, detail), duration_s=duration_s
             )

@@ -28,6 +28,8 @@ def as_destination(
         endpoint.version,
         failures=endpoint.failures,
         probing=endpoint.probing,
+        has_probe=endpoint.has_probe,
+        sifts=endpoint.sifts,
         reveal=policy.reveal,
         secret_texts=tuple(each.text for each in secrets),
         until_epoch_s=min(each.until_epoch_s or math.inf for each in secrets),

@@ -40,6 +40,7 @@ class Endpoints:
         self._database = trunk.database
         self._settle = trunk.settle
         self._loops = loops
+        self._slots = budgets.slots
         served, budget = ServedDestinations(), sender.pool.size
         self.dispatcher = Dispatcher(
             served,
@@ -80,6 +81,7 @@ class Endpoints:
             seal=self._seal,
             on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
+            in_crowd=lambda joining: budgets.slots.in_crowd(time.monotonic(), joining),
         )
         claim = trunk.hold_back(budgets.payloads.counted(claimer.step))
         scout: Step = self._scout.step
@@ -135,7 +137,7 @@ class Endpoints:
         self.dispatcher.accept(screened.jobs)
 
     def _on_outcome(self, settlement: Settlement) -> None:
-        """Settles a job, and drops its endpoint from the cache if the endpoint's breaker is not closed.
+        """Settles a job, and drops its endpoint from the cache if it may get nothing but probes.
 
         The endpoint's row then tells all replicas when the next probe is due.
         """
@@ -143,10 +145,14 @@ class Endpoints:
         name = settlement.job.destination
         if settlement.health is None or (queue := self.dispatcher.queues.get(name)) is None:
             return
-        if queue.destination.tenancy is None or queue.destination.tenancy.version != settlement.health.version:
+        tenancy, now_s = queue.destination.tenancy, time.monotonic()
+        if tenancy is None or tenancy.version != settlement.health.version:
             return
-        if queue.flow.state(time.monotonic()) == "closed":
+        if queue.flow.state(now_s) == "closed":
             self.cache.end_probing(name)
+        elif queue.flow.sifts and (tenancy.sifts or not tenancy.probing) and not self._slots.in_crowd(now_s):
+            self.cache.sifting.add(name)
+            self._loops.wake(LoopName.ENDPOINT_SCOUT)
         else:
             self.cache.drop([name])
 

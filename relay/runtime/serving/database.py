@@ -201,6 +201,8 @@ class ServedDatabase:
         """Runs until `stop`."""
         DATABASE.set(self.name)
         self._process.junction.on_call[self.name] = self._on_call
+        if self.machine.sleeps:
+            self._process.junction.places[self.name] = self._server.awake
         try:
             while (state := self.machine.advance(time.monotonic())) != "ended":
                 if state == "visiting":

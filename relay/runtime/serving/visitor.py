@@ -85,7 +85,7 @@ class Visitor:
         async with self._session() as session:
             if self._process.until_idle and self.seen_s == -math.inf:
                 [outages] = await session.transact(("outages", {}))
-                self._process.junction.recall(self._section.name, (row.into(Outage) for row in outages))
+                self._process.junction.recall(row.into(Outage) for row in outages)
             answer = await self._ask(session)
             answered_s = time.monotonic()
             # A database with work is about to wake, and must not wait for this.
@@ -194,6 +194,7 @@ class Visitor:
             "held": process.junction.held(name, retry=False, waking=waking),
             "held_retries": process.junction.held(name, retry=True, waking=waking),
             "endpoints": process.endpoint_policy is not None,
+            "sifts": (budgets := process.endpoint_budgets) is not None and not budgets.slots.in_crowd(time.monotonic()),
             "tidy_s": self._tidy_s(),
             "findings": as_jsonb(findings) if findings else None,
         }

@@ -1,7 +1,9 @@
 -- Returns those of these endpoints to which jobs can be sent now, and at most `probes` others whose probe is due.
 --
--- An endpoint that is probing goes to one replica: this statement moves its `probe_at` a lease ahead, and the probe's
--- settle sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint costs nothing until one is.
+-- An endpoint that `sifts` goes to any replica, but a probe goes to one: this statement moves its `probe_at` a lease
+-- ahead, and the probe's settle sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint
+-- costs nothing until one is.
+--
 -- A name without a row belongs to a deleted endpoint, whose late jobs become a chore.
 --
 -- `usual` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves the
@@ -27,6 +29,7 @@ found AS MATERIALIZED (
       FROM named n
       LEFT JOIN LATERAL (
            SELECT k.tenant, k.version, k.on_dead, k.filter::text, k.key_id, k.sealed, k.failures, k.probing,
+                  (k.probing AND k.sifts_until > now()) IS TRUE AS sifts,
                   k.state = 'active' AND k.unsealed IS NULL AND k.fault IS NULL AS ready,
                   k.key_id = ANY (%(key_ids)s::text[]) AS readable
              FROM outbox.endpoint k
@@ -58,6 +61,7 @@ deleted AS (
         ON CONFLICT DO NOTHING
 )
 SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.failures, f.probing,
+       f.name IN (SELECT p.name FROM probe p WHERE p.due) AS has_probe, f.sifts,
        ((SELECT j.priority = 1
            FROM outbox.job j
           WHERE j.status = 'pending' AND j.destination = f.name
@@ -69,4 +73,4 @@ SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.f
               ORDER BY j.priority DESC, (j.attempts > 0) DESC, j.run_at DESC, j.id DESC
               LIMIT 1)) IS TRUE AS usual
   FROM found f
- WHERE f.ready AND (NOT f.probing OR NOT f.readable OR f.name IN (SELECT p.name FROM probe p WHERE p.due))
+ WHERE f.ready AND (NOT f.probing OR f.sifts OR NOT f.readable OR f.name IN (SELECT p.name FROM probe p WHERE p.due))

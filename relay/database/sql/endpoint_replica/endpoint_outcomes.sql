@@ -5,15 +5,18 @@
 -- comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far off is
 -- rounded to 30 s, so that those of many endpoints share their statements.
 --
+-- If it has `erred`, it may take other jobs. So it sifts beside its probes, until it has failed for an hour; see
+-- relay/rules/flow/flow_control.py. A learned limit is written at most every ten seconds for its own sake.
+--
 -- The time for which it has failed grows only up to `retry_at`, when the next attempt was planned. So an outage of the
 -- relay, or a missing key, brings no endpoint closer to being disabled.
 --
 -- fence   the version that the replica had cached, so an attempt at a former URL counts for nothing. Each failure that
---         leaves the endpoint probing makes a new version, by which the other replicas stop sending.
+--         leaves the endpoint with nothing but probes makes a new version, by which the other replicas stop sending.
 -- locks   the rows that change, SKIP LOCKED: an application may hold one for long, and the next attempt counts instead.
 -- index   endpoint_pkey.
 WITH counted AS MATERIALIZED (
-    SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, n.failures,
+    SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, o.erred, o.at_once, o.per_s, n.failures,
            n.failures >= %(failures_to_probe)s OR o.wait_s IS NOT NULL OR (e.probing AND NOT o.answered) AS probing,
            CASE WHEN o.delivered THEN 0
                 ELSE e.failed_for_s + CASE WHEN e.retry_at > e.failed_at
@@ -22,12 +25,14 @@ WITH counted AS MATERIALIZED (
            END AS failed_for_s
       FROM unnest(%(names)s::text[], %(versions)s::bigint[], %(delivered)s::boolean[], %(answered)s::boolean[],
                   %(gone)s::boolean[], %(failures)s::integer[], %(errors)s::text[], %(waits_s)s::float8[],
-                  %(retries_s)s::float8[]) AS o (name, version, delivered, answered, gone, failures, error, wait_s, retry_s)
+                  %(retries_s)s::float8[], %(erred)s::boolean[], %(at_once)s::integer[], %(per_s)s::float8[])
+           AS o (name, version, delivered, answered, gone, failures, error, wait_s, retry_s, erred, at_once, per_s)
      CROSS JOIN LATERAL (
            SELECT k.failures, k.probing, k.failed_for_s, k.failed_at, k.retry_at
              FROM outbox.endpoint k
             WHERE k.name = o.name AND k.version = o.version
-              AND (o.error IS NOT NULL OR o.wait_s IS NOT NULL OR k.failing_since IS NOT NULL OR k.probing)
+              AND (o.error IS NOT NULL OR o.wait_s IS NOT NULL OR k.failing_since IS NOT NULL OR k.probing
+                   OR o.at_once IS NOT NULL AND (k.learned_at > now() - interval '10 s') IS NOT TRUE)
               FOR UPDATE SKIP LOCKED
            ) e
      CROSS JOIN LATERAL (SELECT o.failures + CASE WHEN o.answered THEN 0 ELSE e.failures END) AS n (failures)
@@ -38,6 +43,9 @@ planned AS MATERIALIZED (
                 WHEN w.wait_s < 300 THEN now() + w.wait_s * interval '1 s'
                 ELSE to_timestamp(30 * ceil((extract(epoch FROM now()) + w.wait_s) / 30))
            END AS probe_at,
+           CASE WHEN c.probing AND c.erred AND c.wait_s IS NULL AND c.failed_for_s < 3600
+                THEN now() + (3600 - c.failed_for_s) * interval '1 s'
+           END AS sifts_until,
            CASE WHEN c.gone THEN 'it has answered 410 Gone'
                 WHEN c.error IS NOT NULL AND c.failed_for_s >= %(disable_after_s)s::float8
                 THEN 'it has failed for too long: ' || c.error
@@ -60,7 +68,11 @@ written AS (
            failing = NOT p.delivered AND (e.failing OR p.failed_for_s >= %(failing_after_s)s::float8),
            probing = p.probing,
            probe_at = p.probe_at,
-           version = e.version + p.probing::integer,
+           sifts_until = p.sifts_until,
+           learned_at_once = coalesce(p.at_once, e.learned_at_once),
+           learned_per_s = coalesce(p.per_s, e.learned_per_s),
+           learned_at = CASE WHEN p.at_once IS NULL THEN e.learned_at ELSE now() END,
+           version = e.version + (p.probing AND p.sifts_until IS NULL)::integer,
            state = CASE WHEN p.disabled_why IS NULL THEN e.state ELSE 'disabled' END,
            state_by = CASE WHEN p.disabled_why IS NULL THEN e.state_by ELSE 'relay' END,
            state_why = coalesce(p.disabled_why, e.state_why)

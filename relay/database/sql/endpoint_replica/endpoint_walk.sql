@@ -4,7 +4,8 @@
 -- with `more`.
 --
 -- An endpoint that waits for a probe, is paused or is disabled costs two index steps, however long its backlog is. One
--- that is deleted is returned, so that endpoint_load.sql has its jobs discarded.
+-- that is deleted is returned, so that endpoint_load.sql has its jobs discarded. If the replica `sifts`, an endpoint that
+-- does so too can be sent its first attempts.
 --
 -- locks   none.
 -- index   job_due, from one destination to the next; endpoint_pkey. outbox.after_endpoints explains the bound.
@@ -22,13 +23,26 @@ WITH RECURSIVE walk AS (
             LIMIT 1
            ) n
       LEFT JOIN LATERAL (
-           SELECT e.state <> 'active' OR e.fault IS NOT NULL OR e.probe_at IS NOT NULL AS waits
+           SELECT e.state <> 'active' OR e.fault IS NOT NULL OR e.probe_at IS NOT NULL AS waits,
+                  %(sifts)s::boolean AND e.state = 'active' AND e.fault IS NULL AND e.probe_at IS NOT NULL
+                  AND e.sifts_until > now() AS sifts
              FROM outbox.endpoint e
             WHERE e.name = n.destination
             LIMIT 1
            ) e ON true
      CROSS JOIN LATERAL (
-           SELECT CASE WHEN NOT starts_with(n.destination, 'ep.') OR e.waits THEN NULL
+           SELECT CASE WHEN e.sifts
+                       THEN (SELECT min(f.run_at)
+                               FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+                              CROSS JOIN unnest('{f}'::boolean[]) AS k (retries)
+                              CROSS JOIN LATERAL (
+                                    SELECT j.run_at
+                                      FROM outbox.job j
+                                     WHERE j.status = 'pending' AND j.destination = n.destination
+                                       AND j.priority = p.priority AND (j.attempts > 0) = k.retries AND j.run_at <= now()
+                                     ORDER BY j.run_at, j.id
+                                     LIMIT 1) f)
+                       WHEN NOT starts_with(n.destination, 'ep.') OR e.waits THEN NULL
                        WHEN n.run_at <= now() OR e.waits IS NULL THEN n.run_at
                        ELSE nullif(least(outbox.first_run_at(n.destination), now()), now())
                   END AS run_at

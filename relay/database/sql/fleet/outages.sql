@@ -1,13 +1,14 @@
--- What is known of failing destinations, for a run that starts without any memory: the breakers in the rows of replicas,
--- alive or not (leave_state.sql), and the destinations whose last attempts in this database have failed.
+-- What is known of failing destinations, for a run that starts without any memory: the rows of replicas, alive or not
+-- (leave_state.sql), and the destinations whose last attempts in this database have failed.
 --
--- `wait_s` is what remains of a Retry-After, and `age_s` says when that began. Both are null without one, and for one
--- that an operator has ended. `failed_here` distinguishes the second kind.
+-- `failures` are the failed attempts in a row that the latest replica has counted; null if it had opened the breaker,
+-- or if nothing but the failure is known. `wait_s` is what remains of a Retry-After, and `age_s` says when that began.
+-- Both are null without one, and for one that an operator has ended.
 --
 -- locks   none.
 -- index   none: outbox.replica and the registry are scanned, once in a run.
 -- order   none; a destination may have several rows.
-SELECT s.key AS name, false AS failed_here, w.wait_s, w.age_s
+SELECT s.key AS name, NULL::integer AS failures, w.wait_s, w.age_s
   FROM outbox.replica r
  CROSS JOIN LATERAL jsonb_each(r.state) s
   LEFT JOIN LATERAL (
@@ -20,4 +21,12 @@ SELECT s.key AS name, false AS failed_here, w.wait_s, w.age_s
        ) w ON true
  WHERE s.value ? 'breaker'
  UNION ALL
-SELECT d.name, true, NULL, NULL FROM outbox.destination d WHERE d.failing OR d.failing_since IS NOT NULL
+SELECT d.name,
+       (SELECT (r.state -> d.name ->> 'failures')::integer
+          FROM outbox.replica r
+         WHERE r.state -> d.name ? 'failures'
+         ORDER BY r.seen_at DESC
+         LIMIT 1),
+       NULL, NULL
+  FROM outbox.destination d
+ WHERE d.failing OR d.failing_since IS NOT NULL

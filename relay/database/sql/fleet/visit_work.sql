@@ -2,6 +2,7 @@
 --
 -- `due_in_s` is the time until the earliest of: a pending job of the `destinations`, or of an endpoint that can be sent
 -- to; the end of a lease or of a pause; an expiry. It is 0 for other work, such as a replay, and null without any.
+-- If the replica `sifts`, the first attempts of an endpoint that does so too need no probe.
 --
 -- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
 -- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
@@ -42,6 +43,7 @@ pending AS MATERIALIZED (
                                 WHERE d.name = f.destination AND d.paused_at IS NOT NULL), f.run_at)
                 WHEN %(endpoints)s::boolean AND starts_with(f.destination, 'ep.')
                 THEN coalesce((SELECT CASE WHEN e.state <> 'active' OR e.fault IS NOT NULL THEN 'infinity'
+                                           WHEN %(sifts)s::boolean AND NOT f.retries AND e.sifts_until > now() THEN f.run_at
                                            ELSE greatest(f.run_at, e.probe_at) END
                                  FROM outbox.endpoint e
                                 WHERE e.name = f.destination), f.run_at)

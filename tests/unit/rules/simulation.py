@@ -1,0 +1,187 @@
+"""Drives the flow control of replicas with an endless backlog against model receivers, on a simulated clock."""
+
+import heapq
+import itertools
+import math
+import random
+from collections import deque
+from dataclasses import dataclass, field
+from functools import partial
+
+from relay.model.delivery import Answer
+from relay.rules.flow.flow_control import FlowControl, signal
+
+DEADLINE_S = 15.0
+
+
+def at(value, now_s):
+    """A parameter of a receiver is a number, or a function of the time."""
+    return value(now_s) if callable(value) else value
+
+
+@dataclass
+class AtOnce:
+    """Works on `slots` requests at a time, and refuses the others. `spread` is the share by which its times vary."""
+
+    slots: object
+    takes_s: float
+    spread: float = 0.05
+    status: int = 429
+    _ends: list = field(default_factory=list)
+
+    def capacity(self, now_s):
+        return at(self.slots, now_s) / self.takes_s
+
+    def handle(self, now_s, rng):
+        self._ends = [each for each in self._ends if each > now_s]
+        if len(self._ends) >= at(self.slots, now_s):
+            return self.status, 0.0
+        takes_s = self.takes_s * rng.uniform(1 - self.spread, 1 + self.spread)
+        self._ends.append(now_s + takes_s)
+        return 200, takes_s
+
+
+@dataclass
+class Bucket:
+    """Takes `per_s` requests a second with bursts of `burst`, and refuses the others."""
+
+    per_s: object
+    burst: float
+    takes_s: float = 0.002
+    _tokens: float = math.inf
+    _filled_s: float = 0.0
+
+    def capacity(self, now_s):
+        return at(self.per_s, now_s)
+
+    def handle(self, now_s, rng):
+        self._tokens = min(self.burst, self._tokens + (now_s - self._filled_s) * self.capacity(now_s))
+        self._filled_s = now_s
+        if self._tokens < 1:
+            return 429, 0.0
+        self._tokens -= 1
+        return 200, self.takes_s * rng.uniform(0.5, 1.5)
+
+
+@dataclass
+class Quota:
+    """Takes `per_s` requests in each second of the clock, and refuses the others."""
+
+    per_s: int
+    _second: int = -1
+    _used: int = 0
+
+    def capacity(self, _now_s):
+        return self.per_s
+
+    def handle(self, now_s, rng):
+        if int(now_s) != self._second:
+            self._second, self._used = int(now_s), 0
+        self._used += 1
+        return (200, rng.uniform(0.001, 0.004)) if self._used <= self.per_s else (429, 0.0)
+
+
+@dataclass
+class Workers:
+    """Has `workers` behind a queue without an end. It also works on requests whose sender has given up."""
+
+    workers: object
+    takes_s: float
+    _free_s: list = field(default_factory=list)
+
+    def capacity(self, now_s):
+        return at(self.workers, now_s) / self.takes_s
+
+    def handle(self, now_s, rng):
+        begins_s = now_s
+        while len(self._free_s) >= at(self.workers, now_s):
+            begins_s = max(now_s, heapq.heappop(self._free_s))
+        ends_s = begins_s + self.takes_s * rng.uniform(0.95, 1.05)
+        heapq.heappush(self._free_s, ends_s)
+        return 200, ends_s - now_s
+
+
+@dataclass
+class Large:
+    """Takes any number of requests, and answers the share `failing` of them with `status`."""
+
+    takes_s: object
+    failing: object = 0.0
+    status: int = 503
+    spread: float = 0.05
+
+    def capacity(self, now_s):
+        """What one replica delivers if nothing holds it back."""
+        return 64 / at(self.takes_s, now_s)
+
+    def handle(self, now_s, rng):
+        if rng.random() < at(self.failing, now_s):
+            return self.status, 0.0
+        return 200, at(self.takes_s, now_s) * rng.uniform(1 - self.spread, 1 + self.spread)
+
+
+@dataclass
+class Result:
+    """Of the measured time: the deliveries as a share of the receiver's capacity, and the requests that failed."""
+
+    share: float
+    refused: float
+    requests: int
+    flows: list
+
+
+class Simulation:
+    """`retry_after_s` goes with each refusal. A claim takes 5 ms, and brings the jobs for all free slots."""
+
+    def __init__(self, receiver, *, replicas=1, retry_after_s=None, seed=1, max_in_flight=64):
+        self._receiver, self._retry_after_s = receiver, retry_after_s
+        self._rng = random.Random(seed)
+        self._events, self._serials = [], itertools.count()
+        self._now_s = 0.0
+        self._flows = [FlowControl(max_in_flight, deadline_s=DEADLINE_S) for _ in range(replicas)]
+        self._planned_s = {}
+        self._ended = deque()
+        for flow in self._flows:
+            self._plan(flow, self._rng.uniform(0, 0.05))
+
+    def run(self, from_s, until_s):
+        """Continues until `until_s`, and returns the result since `from_s`."""
+        while self._events and self._events[0][0] < until_s:
+            self._now_s, _, event = heapq.heappop(self._events)
+            event()
+        ended = [delivered for at_s, delivered in self._ended if at_s >= from_s]
+        capacity = sum(self._receiver.capacity(second) for second in range(from_s, until_s))
+        return Result(sum(ended) / capacity, ended.count(False) / max(1, len(ended)), len(ended), self._flows)
+
+    def _later(self, wait_s, event):
+        heapq.heappush(self._events, (self._now_s + wait_s, next(self._serials), event))
+
+    def _plan(self, flow, wait_s):
+        if self._now_s + wait_s < self._planned_s.get(flow, math.inf):
+            self._planned_s[flow] = self._now_s + wait_s
+            self._later(wait_s, partial(self._start, flow))
+
+    def _start(self, flow):
+        if self._now_s < self._planned_s.get(flow, math.inf):
+            return
+        del self._planned_s[flow]
+        for _ in range(flow.free(self._now_s)):
+            extra = flow.take(self._now_s)
+            self._later(self._rng.uniform(0.0003, 0.001), partial(self._arrive, flow, self._now_s, extra))
+        self._plan_next(flow)
+
+    def _plan_next(self, flow):
+        if (wait_s := flow.next_change_s(self._now_s)) is not None:
+            self._plan(flow, wait_s + self._rng.uniform(0.0005, 0.005))
+
+    def _arrive(self, flow, sent_s, extra):
+        status, takes_s = self._receiver.handle(self._now_s, self._rng)
+        status, takes_s = (status, takes_s + 0.0005) if takes_s < DEADLINE_S else (None, DEADLINE_S)
+        self._later(takes_s, partial(self._end, flow, sent_s, extra, status))
+
+    def _end(self, flow, sent_s, extra, status):
+        outcome = "failure" if status is None else signal(Answer(status, {}, b""))
+        wait_s = self._retry_after_s if status in {429, 503} else None
+        flow.finish(outcome, self._now_s, self._rng.random(), wait_s, extra=extra, took_s=self._now_s - sent_s)
+        self._ended.append((self._now_s, status == 200))
+        self._plan_next(flow)
