@@ -21,6 +21,7 @@ from relay.operator.capture.snapshot import BACKLOG, Snapshot
 from relay.rules.diagnosis.captures import reworded
 from relay.text.counts import counted
 from relay.text.escaping import escaped, printable_json
+from relay.text.sentences import Sentence, worded
 
 _OF_OWNER = all_of(
     click.argument("table", callback=not_blank),
@@ -142,7 +143,7 @@ async def add(context: click.Context, /, *, table: str, user: str | None, as_jso
 
 
 def _warn(sentence: str) -> None:
-    remark(f"warning: {sentence}")
+    remark(Sentence("warning: ", worded(sentence)))
 
 
 @capture.command()

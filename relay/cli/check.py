@@ -23,7 +23,7 @@ from relay.operator.check.several import Survey, coverage
 from relay.operator.check.verdict import Verdict
 from relay.operator.check.wake import check_wake
 from relay.operator.several.fan_out import Missed
-from relay.text.commands import on_database, on_databases
+from relay.text.commands import on_database, on_databases, suggests
 from relay.text.counts import some_of
 
 _LEVELS = ("ok", "warning", "fault")
@@ -116,7 +116,7 @@ def _about(verdict: Verdict, names: Sequence[str]) -> str:
 
 def _resumes(verdict: Verdict) -> bool:
     """Whether the remedy has `relay resume`, which without --database would end other databases' pauses too."""
-    return any("`relay resume" in each.remedy for each in verdict.findings)
+    return any(suggests(each.remedy, "resume") for each in verdict.findings)
 
 
 def _print(verdicts: Sequence[Verdict], *, as_json: bool, keyed: bool = False) -> int:

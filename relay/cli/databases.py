@@ -18,6 +18,7 @@ from relay.operator.findings.of_databases import of_list
 from relay.operator.several.fan_out import AT_ONCE, Done, Duplicate, FanOut, Missed, Outcome
 from relay.text.commands import on_databases
 from relay.text.counts import counted, some_of
+from relay.text.sentences import Sentence
 
 T = TypeVar("T")
 
@@ -131,7 +132,7 @@ async def read_all(context: click.Context, settings: Settings, read: Callable[[S
 def remark_once(remarks: Mapping[str, Sequence[str]], *, several: bool) -> None:
     """Prints the remarks of each database; of `several`, each sentence once, after the names of those that have it."""
     for sentence, names in shared(remarks).items():
-        remark(f"{some_of(names)}: {on_databases(sentence, names)}" if several else sentence)
+        remark(Sentence(some_of(names), ": ", on_databases(sentence, names)) if several else sentence)
 
 
 def shared(by_database: Mapping[str, Sequence[T]]) -> dict[T, list[str]]:

@@ -25,6 +25,7 @@ from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
 from relay.rules.grace_period import SAME_SIGNAL_S
+from relay.text.sentences import Sentence
 
 P = ParamSpec("P")
 #: The key of `click.Context.meta` that has the value of --database.
@@ -133,7 +134,8 @@ def fail(error: RelayError) -> NoReturn:
     """Prints the error on standard error and ends the process with the exit code for its type."""
     if isinstance(error, OutputError) and error.broken_pipe:
         sys.exit(128 + signal.SIGPIPE)
-    for line in str(error).splitlines():
+    # A sentence that is split would lose its parts.
+    for line in [str(error)] if isinstance(str(error), Sentence) else str(error).splitlines():
         remark(line)
     match error:
         case ConfigError():

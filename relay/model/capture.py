@@ -9,6 +9,20 @@ FAULT_DESTINATION = "capture-fault"
 SHAPES = ("change", "row", "key", "supabase")
 #: What follows a capture's topic and a dot.
 EVENTS = ("created", "updated", "deleted")
+ProblemKind = Literal[
+    "disabled",
+    "column_gone",
+    "key_changed",
+    "replaced",
+    "renamed",
+    "replicated",
+    "children",
+    "large_values",
+    "unsorted_key",
+    "no_subscriber",
+    "snapshot_unfinished",
+    "omitted",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,24 +66,13 @@ class CaptureCautions:
 
 @dataclass(frozen=True, slots=True)
 class CaptureProblem:
-    """What is wrong with a capture, and what to do about it."""
+    """What is wrong with a capture, and what to do about it. `sentence` has both `cause` and `remedy`."""
 
-    kind: Literal[
-        "disabled",
-        "column_gone",
-        "key_changed",
-        "replaced",
-        "renamed",
-        "replicated",
-        "children",
-        "large_values",
-        "unsorted_key",
-        "no_subscriber",
-        "snapshot_unfinished",
-        "omitted",
-    ]
+    kind: ProblemKind
     level: Literal["warning", "fault"]
     sentence: str
+    cause: str
+    remedy: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Literal, Self, get_args
 
 from relay.text.commands import on_database
+from relay.text.sentences import Advice
 
 # Findings are shown in the order of `Code`, so that a cause stands before its effects.
 _CriticalOfDestination = Literal[
@@ -70,7 +71,7 @@ class Finding:
     @property
     def sentence(self) -> str:
         """The cause and the remedy."""
-        return f"{self.cause}: {self.remedy}"
+        return Advice(self.cause, self.remedy)
 
     @property
     def destination(self) -> str | None:
@@ -83,7 +84,7 @@ class Finding:
 
 
 def finding(code: Code, subject: str, cause: str, remedy: str, since: datetime | None = None) -> Finding:
-    """Returns a finding with the level of its code."""
+    """Returns a finding with the level of its code. A user's text in a remedy needs `worded` or `shell_word`."""
     return Finding(code, subject, LEVELS[code], since, cause, remedy)
 
 

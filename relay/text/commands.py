@@ -4,7 +4,11 @@ import re
 import shlex
 from collections.abc import Sequence
 
-_COMMAND = re.compile(r"`relay ([a-z][^`]*)`")
+from relay.text.sentences import Code, Sentence, worded
+
+_COMMAND = re.compile(r"relay ([a-z].*)", re.DOTALL)
+# A word of a command, as shlex.quote writes it.
+_WORD = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
 # The commands that get no --database: they open no database, or help to find the right one.
 _AS_WRITTEN = re.compile(r"(run|portal|status|endpoint -h|migrate --sql|endpoint list)$")
 # The commands that bring databases to one state. Advice from a command on all databases leaves them without --database.
@@ -20,6 +24,7 @@ def shell_word(text: str, placeholder: str) -> str:
 def on_database(sentence: str, name: str, *, among_all: bool = False) -> str:
     """Returns the sentence with `--database name` in each command in backticks; unchanged if the name is empty.
 
+    A text with a user's words must be a `Sentence`, since any other is read as the relay's own wording.
     With `among_all`, the sentence comes from a command that works on all databases.
     """
     return _extended(sentence, name, [_ON_ALL] if among_all else []) if name else sentence
@@ -32,11 +37,18 @@ def on_databases(sentence: str, names: Sequence[str]) -> str:
     return _extended(sentence, "NAME", [_ON_ALL, _ALSO_ON_ALL])
 
 
-def _extended(sentence: str, name: str, exempt: Sequence[re.Pattern[str]]) -> str:
-    def extended(found: re.Match[str]) -> str:
-        words = found[1]
-        if "--database" in words or any(each.match(words) for each in (_AS_WRITTEN, *exempt)):
-            return found[0]
-        return f"`relay {words} --database {name}`"
+def suggests(sentence: str, verb: str) -> bool:
+    """Whether one of the sentence's commands is `relay verb`."""
+    return any(isinstance(each, Code) and each.text.split()[:2] == ["relay", verb] for each in worded(sentence).parts)
 
-    return _COMMAND.sub(extended, sentence)
+
+def _extended(sentence: str, name: str, exempt: Sequence[re.Pattern[str]]) -> str:
+    def extended(part: str | Code) -> str | Code:
+        if not (isinstance(part, Code) and (found := _COMMAND.fullmatch(part.text))):
+            return part
+        words = found[1]
+        if "--database" in _WORD.findall(words) or any(each.match(words) for each in (_AS_WRITTEN, *exempt)):
+            return part
+        return Code(f"{part.text} --database {name}")
+
+    return Sentence(*map(extended, worded(sentence).parts))

@@ -5,11 +5,26 @@ import re
 
 # JSON text has the controls below a space only as white space between its values.
 _DELETE_OR_NOT_ASCII = re.compile(r"[^\x00-\x7e]+")
+_QUOTED_IN_SQL = re.compile(r"""(?:"[^"]*")+|E?(?:'[^']*')+""")
 
 
 def escaped(text: str) -> str:
     """Returns foreign text as one line, without characters that a terminal would interpret."""
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
+
+
+def printable_sql(quoted: str) -> str:
+    """Returns names or texts that PostgreSQL has quoted, in an equivalent form that `escaped` leaves alone."""
+    return _QUOTED_IN_SQL.sub(_sql_escaped, quoted)
+
+
+def _sql_escaped(found: re.Match[str]) -> str:
+    if (text := found[0]).isprintable():
+        return text
+    if text.startswith('"'):
+        return "U&" + "".join(c if c.isprintable() else f"\\+{ord(c):06X}" for c in text.replace("\\", "\\\\"))
+    # quote_literal has doubled each backslash.
+    return "E" + "".join(c if c.isprintable() else f"\\U{ord(c):08X}" for c in text.removeprefix("E"))
 
 
 def printable_json(text: str) -> str:

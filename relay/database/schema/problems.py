@@ -8,8 +8,11 @@ from relay.database.schema.migration import Comparison, known_migrations
 from relay.database.schema.objects import owned_names
 from relay.errors import SchemaError
 from relay.text.counts import counted
+from relay.text.escaping import printable_sql
+from relay.text.sentences import Advice, Sentence, worded
 
 _ONCE = "docs/produce/once.md shows how to enqueue an event only once"
+# The first colon of each begins the remedy. Names are filled in after that, so they may have colons too.
 _SENTENCES = {
     "missing": "{name} outbox.{table} is missing, though its migration is recorded: `relay check --schema` lists all "
     "that is missing, `relay migrate --sql` prints the statements that create it, and a backup has the rows",
@@ -58,7 +61,7 @@ STANDBY_ADVICE = (
 class Problem:
     """A problem and its remedy. `stops` means that no replica may run with it. Without `fault` it is only a warning."""
 
-    sentence: str
+    sentence: Advice
     stops: bool
     fault: bool
 
@@ -72,25 +75,31 @@ async def ownership_problems(database: Database) -> list[Problem]:
     """Returns a problem if another login owns some of the relay's objects. Needs no privilege."""
     objects = {"objects": owned_names(known_migrations()[-1].version)}
     *_, rows = await database.transact(("name_objects", objects), ("name_owner", {}), ("misowned", {}))
-    sentence = (
+    sentence = Advice(
         f"another login than the owner of the outbox owns {counted(len(rows), 'object')} of the relay, which can make "
-        'its functions fail with "permission denied": run `relay migrate`'
+        'its functions fail with "permission denied"',
+        "run `relay migrate`",
     )
     return [Problem(sentence, stops=False, fault=False)] if rows else []
 
 
 async def _found(source: Database | Transaction, statement: str) -> list[Problem]:
     return [
-        Problem(_SENTENCES[kind].format(table=table, name=name), stops, fault=kind not in _WARNINGS)
+        Problem(_advice(_SENTENCES[kind], table=table, name=printable_sql(name)), stops, fault=kind not in _WARNINGS)
         for kind, table, name, stops in await source.fetch(statement, {})
     ]
+
+
+def _advice(wording: str, **values: object) -> Advice:
+    cause, _, remedy = wording.partition(": ")
+    return Advice(cause.format_map(values), worded(remedy, **values))
 
 
 async def sequence_problems(source: Database | Transaction) -> list[Problem]:
     """Returns the sequences that would give ids again. Needs the privileges of a replica."""
     return [
         Problem(
-            _REUSED_IDS.format(table=table, next=next_, highest=highest, effect=_EFFECTS[table]),
+            _advice(_REUSED_IDS, table=table, next=next_, highest=highest, effect=_EFFECTS[table]),
             # Only the ids of jobs decide the order of deliveries.
             stops=table == "job",
             fault=True,
@@ -99,7 +108,7 @@ async def sequence_problems(source: Database | Transaction) -> list[Problem]:
     ]
 
 
-async def stopping_problems(source: Database | Transaction) -> list[str]:
+async def stopping_problems(source: Database | Transaction) -> list[Advice]:
     """Returns a sentence for each problem in the catalog that stops a replica. Needs no privilege."""
     return [each.sentence for each in await _found(source, "problems") if each.stops]
 
@@ -110,7 +119,8 @@ async def add_problems(comparison: Comparison, source: Database | Transaction) -
         return comparison
     stopping = await stopping_problems(source)
     stopping = stopping or [each.sentence for each in await sequence_problems(source) if each.stops]
-    return replace(comparison, sentence="; ".join(stopping), usable=False) if stopping else comparison
+    joined = Sentence(*[part for each in stopping for part in ("; ", each)][1:])
+    return replace(comparison, sentence=joined, usable=False) if stopping else comparison
 
 
 async def refuse_problems(comparison: Comparison, database: Database) -> None:

@@ -4,6 +4,7 @@ from psycopg import errors
 
 from relay.database.connection.pool import Database
 from relay.database.schema.problems import Problem
+from relay.text.sentences import Advice
 
 #: How many of the newest jobs are read. The whole table could take minutes.
 NEWEST = 100_000
@@ -22,9 +23,10 @@ async def unchecked_problems(database: Database) -> list[Problem]:
             rule, last = found, middle
         else:
             first = middle + 1
-    sentence = (
+    sentence = Advice(
         f"job {first} was written while triggers were disabled, and breaks the rule {rule}, so it is not delivered and "
-        "can hold up others: correct it with an UPDATE of outbox.job, and check again for further such jobs"
+        "can hold up others",
+        "correct it with an UPDATE of outbox.job, and check again for further such jobs",
     )
     return [Problem(sentence, stops=False, fault=True)]
 

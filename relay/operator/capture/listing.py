@@ -8,6 +8,7 @@ from relay.database.row import Row
 from relay.model.capture import EVENTS, FAULT_DESTINATION, Capture, CaptureCautions, CaptureDefinition, CaptureSnapshot
 from relay.rules.diagnosis import captures as rules
 from relay.text.counts import counted
+from relay.text.sentences import Advice
 
 #: The count of faulty jobs stops at this number.
 FAULTS_COUNTED = 1_000
@@ -28,13 +29,13 @@ class CaptureList:
         return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
 
 
-def about_faulty_jobs(jobs: int, *, cap: int) -> str:
+def about_faulty_jobs(jobs: int, *, cap: int) -> Advice:
     """Returns what to do about so many jobs at the destination capture-fault."""
-    return (
+    return Advice(
         f"{FAULT_DESTINATION} has {counted(jobs, 'job', cap=cap)} of rows whose key or tenant is unusable, that "
-        f"cannot be sent whole, or whose table was replaced: `relay job list --destination {FAULT_DESTINATION}` shows "
-        "them; correct the cause, send a snapshot, and cancel them with "
-        f"`relay job cancel --destination {FAULT_DESTINATION}`"
+        "cannot be sent whole, or whose table was replaced",
+        f"`relay job list --destination {FAULT_DESTINATION}` shows them; correct the cause, send a snapshot, and "
+        f"cancel them with `relay job cancel --destination {FAULT_DESTINATION}`",
     )
 
 

@@ -14,6 +14,7 @@ from relay.database.row import Row
 from relay.errors import RelayError, StoppedError
 from relay.operator.capture.tables import Table, capture_of
 from relay.text.counts import counted, some_of
+from relay.text.sentences import Sentence
 
 #: How many jobs may wait for a receiver. The events of new changes wait behind them.
 BACKLOG = 2_000
@@ -53,7 +54,7 @@ class Snapshot:
         for problem in (await capture_of(self._table)).problems:
             if problem.kind == "replaced":
                 raise RelayError(problem.sentence)
-            self._tell(f"warning: {problem.sentence}")
+            self._tell(Sentence("warning: ", problem.sentence))
         await self._busiest(backlog)
         [started] = await self._fetch("snapshot_start")
         self._sent = self._sent_before = started.sent

@@ -14,6 +14,7 @@ from relay.database.row import Row
 from relay.errors import RelayError, SchemaError
 from relay.model.capture import Capture
 from relay.operator.capture.listing import defined_captures
+from relay.text.sentences import worded
 
 _NAME = "relay capture"
 
@@ -95,7 +96,7 @@ async def capture_of(table: Table) -> Capture:
     for each in await defined_captures(table.database):
         if each.table == table.name:
             return each
-    raise RelayError(f"{table.name} is not captured; `relay capture` lists the tables that are")
+    raise RelayError(worded("{name} is not captured; `relay capture` lists the tables that are", name=table.name))
 
 
 async def add(

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from relay.model.finding import Code, Finding
 from relay.operator.check.verdict import Verdict
+from relay.text.sentences import Sentence
 
 # The subject under which `relay check` prints a finding. Any other finding is printed under its code.
 _SUBJECTS: Mapping[Code, str] = {
@@ -27,7 +28,7 @@ def verdict_of(found: Finding) -> Verdict:
     Only a broken capture is a fault. Other findings are warnings, because a fault would stop the deployment that is
     meant to end the outage.
     """
-    sentence = f"{found.subject}: {found.sentence}" if found.destination else found.sentence
+    sentence = Sentence(found.subject, ": ", found.sentence) if found.destination else found.sentence
     subject = _SUBJECTS.get(found.code, found.code)
     return Verdict(subject, "fault" if found.code == "capture_broken" else "warning", sentence, (found,))
 

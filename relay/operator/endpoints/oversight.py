@@ -13,6 +13,7 @@ from relay.operator.endpoints import viewing
 from relay.operator.endpoints.scope import Scope, check_text, is_name
 from relay.operator.endpoints.viewing import Endpoint
 from relay.operator.status.snapshot import share
+from relay.text.sentences import worded
 
 #: What a search can ask for: a state, or `failing` for an endpoint whose last attempt has failed.
 CONDITIONS = ("active", "paused", "disabled", "failing")
@@ -99,7 +100,7 @@ async def tenant_of(database: Database, name: str) -> str:
     """Returns the tenant that owns an endpoint. Raises NotFoundError."""
     [found] = await database.transact(("endpoint_tenant", {"name": name})) if is_name(name) else [[]]
     if not found:
-        raise NotFoundError(f"there is no endpoint {name!r}; `relay endpoint list` finds endpoints")
+        raise NotFoundError(worded("there is no endpoint {name!r}; `relay endpoint list` finds endpoints", name=name))
     return str(found[0].tenant)
 
 

@@ -11,6 +11,7 @@ from relay.model.capture import Capture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.rules.diagnosis.destination_condition import LastError
+from relay.text.sentences import Advice
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,7 @@ class Facts:
     jobs: Mapping[str, NamedJobs]
     captures: Sequence[Capture]
     #: A sentence for each problem of the relay's tables that stops a replica.
-    table_problems: Sequence[str]
+    table_problems: Sequence[Advice]
     #: What each replica reports about itself.
     reported: Mapping[str, Sequence[Finding]]
     visited_at: datetime | None = None

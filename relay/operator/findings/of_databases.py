@@ -21,8 +21,7 @@ def of_list(directory: Directory) -> list[Finding]:
 def of_unread(name: str, outcome: Missed | Duplicate) -> Finding:
     """Returns why a database was not read."""
     if isinstance(outcome, Duplicate):
-        cause, _, remedy = outcome.sentence.partition("; ")
-        return finding("database_duplicate", name, cause, remedy)
+        return finding("database_duplicate", name, outcome.sentence.cause, outcome.sentence.remedy)
     return unavailable(name, str(outcome.error))
 
 

@@ -12,6 +12,7 @@ from relay.operator.findings.facts import Facts
 from relay.operator.findings.of_destination import STUCK_S
 from relay.operator.status.snapshot import Status
 from relay.text.counts import counted, some_of
+from relay.text.sentences import Advice
 from relay.text.times import duration
 
 
@@ -29,15 +30,13 @@ def findings(status: Status, facts: Facts) -> Iterator[Finding]:
         yield finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
 
 
-def of_tables(sentence: str) -> Finding:
+def of_tables(advice: Advice) -> Finding:
     """Returns the finding for a problem of the relay's tables that stops a replica."""
-    return _split("tables_unusable", "outbox", sentence)
+    return _advised("tables_unusable", "outbox", advice)
 
 
-def _split(code: Code, subject: str, sentence: str, since: datetime | None = None) -> Finding:
-    """Returns a finding from a sentence that other commands print too. Its first colon begins the remedy."""
-    cause, _, remedy = sentence.partition(": ")
-    return finding(code, subject, cause, remedy, since)
+def _advised(code: Code, subject: str, advice: Advice, since: datetime | None = None) -> Finding:
+    return finding(code, subject, advice.cause, advice.remedy, since)
 
 
 def _no_replica(facts: Facts) -> Finding:
@@ -73,11 +72,11 @@ def _unrouted(status: Status, facts: Facts) -> Finding:
 
 def _captures(status: Status, facts: Facts) -> Iterator[Finding]:
     for capture in facts.captures:
-        yield from (_split("capture_broken", capture.table, each.sentence) for each in capture.problems)
+        yield from (finding("capture_broken", capture.table, each.cause, each.remedy) for each in capture.problems)
     for each in status.destinations:
         if each.name == FAULT_DESTINATION and not each.registered and (jobs := each.due + each.later):
             since = facts.before(each.oldest_due_age_s or 0.0)
-            yield _split("capture_rows_unusable", "captures", about_faulty_jobs(jobs, cap=status.cap), since)
+            yield _advised("capture_rows_unusable", "captures", about_faulty_jobs(jobs, cap=status.cap), since)
 
 
 def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
@@ -87,9 +86,8 @@ def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
     if endpoints.proxy_down:
         remedy = "the jobs of endpoints wait until it is repaired, which `relay check` tests"
         yield finding("proxy_down", "endpoints", endpoints.proxy_down, remedy)
-    if endpoints.outage:
-        cause, _, remedy = endpoints.outage.partition("; ")
-        yield finding("endpoints_failing", "endpoints", cause, remedy)
+    if isinstance(endpoints.outage, Advice):
+        yield _advised("endpoints_failing", "endpoints", endpoints.outage)
     is_late = facts.age_s(facts.endpoints_due_since) >= STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
     is_unusable = any(each.code == "endpoints_unusable" for reported in facts.reported.values() for each in reported)
     if is_late and status.is_served and endpoints.last_5_min is None and not (endpoints.proxy_down or is_unusable):

@@ -17,6 +17,7 @@ from relay.operator.findings.facts import Expected, Facts, NamedJobs, Registrati
 from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import received
+from relay.text.sentences import Advice
 
 
 async def examine(database: Database, expected: Expected) -> Status:
@@ -82,7 +83,7 @@ async def _aged_table(database: Database) -> Finding | None:
     return of_table.aged(table, use.into(of_table.TableUse))
 
 
-async def _table_problems(database: Database) -> list[str]:
+async def _table_problems(database: Database) -> list[Advice]:
     found = await stopping_problems(database)
     # A reader may not look at the sequences.
     with contextlib.suppress(*PRIVILEGE_MISSING):

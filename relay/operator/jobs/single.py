@@ -25,6 +25,7 @@ from relay.rules.diagnosis.destination_condition import summarise
 from relay.rules.diagnosis.endpoint_explanation import EndpointCondition
 from relay.rules.diagnosis.job_explanation import why, why_of_endpoint
 from relay.rules.operations.cancel import CANCELLABLE
+from relay.text.sentences import worded
 
 # How many rows of each index a search by key scans, and how many jobs it returns; see find.sql.
 REACH = 100_000
@@ -81,7 +82,11 @@ class Jobs:
             return list(ids)
         if complete:
             raise RelayError(
-                f"no job has the id or idempotency key {key!r}; `relay job list --entity KEY` lists those of an entity"
+                worded(
+                    "no job has the id or idempotency key {key!r}; "
+                    "`relay job list --entity KEY` lists those of an entity",
+                    key=key,
+                )
             )
         raise RelayError(
             f"no job has the id {key!r}, and no unfinished job and none of the newest {reach:,} has this idempotency "

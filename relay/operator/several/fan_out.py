@@ -12,6 +12,7 @@ from relay.database.connection.probe import SilentError, UnreachableError, probe
 from relay.errors import DatabaseUnavailableError, OutputError, RelayError
 from relay.rules.databases.duplicates import Identities
 from relay.tasks import cancel, race
+from relay.text.sentences import Advice
 
 T = TypeVar("T")
 
@@ -51,9 +52,10 @@ class Duplicate:
     of: str
 
     @property
-    def sentence(self) -> str:
+    def sentence(self) -> Advice:
         """A message that names the database that this one duplicates, and says how to correct the list."""
-        return f"the same database as {self.of}, and used only under that name; correct or remove one of the two"
+        cause = f"the same database as {self.of}, and used only under that name"
+        return Advice(cause, "correct or remove one of the two", "; ")
 
 
 Outcome = Done[T] | Missed | Duplicate

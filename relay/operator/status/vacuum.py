@@ -5,6 +5,8 @@ from typing import Literal
 
 from relay.database.row import Row
 from relay.text.counts import counted
+from relay.text.escaping import printable_sql
+from relay.text.sentences import worded
 
 # A holder is named when the dead rows make replicas use marks, and otherwise when it has reached one of these ages.
 _HELD_S = 60.0
@@ -60,5 +62,6 @@ def vacuum_holder(row: Row, *, marked: bool) -> VacuumHolder | None:
     """Returns the holder in a row of vacuum.sql; None if it does no harm yet. `marked`: the sample has a mark."""
     if not ((marked and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
         return None
-    remedy = _REMEDIES[row.kind].format(name=row.name, gid=row.gid, database=row.database)
+    gid, database = printable_sql(row.gid or ""), printable_sql(row.database or "")
+    remedy = worded(_REMEDIES[row.kind], name=row.name, gid=gid, database=database)
     return row.into(VacuumHolder, transactions=row.held_transactions, remedy=remedy)

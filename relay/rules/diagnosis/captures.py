@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import Literal
 
 from relay.model.capture import (
     EVENTS,
@@ -12,11 +13,17 @@ from relay.model.capture import (
     CaptureDefinition,
     CaptureProblem,
     CaptureSnapshot,
+    ProblemKind,
 )
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.rules.matching.topics import matches
 from relay.text.commands import shell_word
 from relay.text.counts import counted, some_of
+from relay.text.escaping import printable_sql
+from relay.text.sentences import Advice, Sentence, worded
+
+# How the sentence of outbox.capture_size_warning ends.
+_SPLIT_TABLE = "keep columns that are large and not sent in another table"
 
 
 def subscribers(
@@ -37,71 +44,75 @@ def faults(
     table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
     if successor is not None:
         # The other faults of a retired table do not matter.
-        sentence = (
-            f"{successor} has taken the place of {table} but not its capture, so changes make no events: run "
-            f"`relay capture remove {shell_word(table, 'TABLE')}`, capture {successor} with the same options, and run "
-            f"`{snapshot_command(successor)}`; if {table} is the right table, capture it again"
+        cause = f"{successor} has taken the place of {table} but not its capture, so changes make no events"
+        remedy: str = worded(
+            "run `relay capture remove {word}`, capture {successor} with the same options, and run `{snapshot}`; if "
+            "{table} is the right table, capture it again",
+            word=shell_word(table, "TABLE"),
+            successor=successor,
+            snapshot=snapshot_command(successor),
+            table=table,
         )
-        yield CaptureProblem("replaced", "fault", sentence)
+        yield _problem("replaced", "fault", cause, remedy)
         return
     if not enabled:
-        sentence = (
+        cause = (
             f"a trigger of {table} or of one of its partitions is disabled or dropped, or was replaced, so changes "
-            f"make no events: capture the table again, then send what was missed with {snapshot}"
+            "make no events"
         )
-        yield CaptureProblem("disabled", "fault", sentence)
+        yield _problem(
+            "disabled", "fault", cause, f"capture the table again, then send what was missed with {snapshot}"
+        )
     needed = [name for name in missing if name in capture.key or name == capture.tenant]
     if missing:
         names = ", ".join(json.dumps(name, ensure_ascii=False) for name in missing)
-        sentence = f"{table} has no column {names}, which its capture names"
+        cause = f"{table} has no column {names}, which its capture names"
         if needed:
-            sentence += f", so its jobs go to {FAULT_DESTINATION}: capture the table again, then run {snapshot}"
-        else:
-            sentence += f": capture the table again with its present columns, then run {snapshot}"
-        yield CaptureProblem("column_gone", "fault", sentence)
+            cause += f", so its jobs go to {FAULT_DESTINATION}"
+        remedy = f"capture the table again{'' if needed else ' with its present columns'}, then run {snapshot}"
+        yield _problem("column_gone", "fault", cause, remedy)
     if not key_is_primary and not set(missing) & set(capture.key):
-        sentence = (
-            f"the primary key of {table} has changed since it was captured, so two rows can have the same entity key: "
-            "capture the table again"
+        cause = (
+            f"the primary key of {table} has changed since it was captured, so two rows can have the same entity key"
         )
-        yield CaptureProblem("key_changed", "fault", sentence)
+        yield _problem("key_changed", "fault", cause, "capture the table again")
 
 
 def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
     """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
     if found.renamed:
-        sentence = (
+        cause = (
             f"{table} was renamed after it was captured, so payloads have its former name, and a swap of it would not "
-            "be noticed: capture the table again"
+            "be noticed"
         )
-        yield CaptureProblem("renamed", "warning", sentence)
+        yield _problem("renamed", "warning", cause, "capture the table again")
     if found.subscribed:
         enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in ("insert", "update", "delete"))
-        sentence = f"logical replication writes {table}, and its changes make no events: ALTER TABLE {table} {enable}"
-        yield CaptureProblem("replicated", "warning", sentence)
+        cause = f"logical replication writes {table}, and its changes make no events"
+        yield _problem("replicated", "warning", cause, Sentence(f"ALTER TABLE {printable_sql(table)} {enable}"))
     if found.children:
-        sentence = (
+        cause = (
             f"the rows of tables that inherit from {table} make no events, and no snapshot sends them "
-            f"({some_of(found.children, 3)}): capture each of them, or use partitions"
+            f"({some_of(found.children, 3)})"
         )
-        yield CaptureProblem("children", "warning", sentence)
+        yield _problem("children", "warning", cause, "capture each of them, or use partitions")
     if found.size_warning:
-        yield CaptureProblem("large_values", "warning", found.size_warning)
+        yield _problem("large_values", "warning", found.size_warning.removesuffix(f": {_SPLIT_TABLE}"), _SPLIT_TABLE)
     if found.unsorted:
-        sentence = (
-            f"no index has the order of the primary key of {table}, so a snapshot sorts the whole table at each step: "
-            f"CREATE INDEX CONCURRENTLY ON {table} ({found.unsorted})"
+        cause = (
+            f"no index has the order of the primary key of {table}, so a snapshot sorts the whole table at each step"
         )
-        yield CaptureProblem("unsorted_key", "warning", sentence)
+        statement = f"CREATE INDEX CONCURRENTLY ON {printable_sql(table)} ({printable_sql(found.unsorted)})"
+        yield _problem("unsorted_key", "warning", cause, Sentence(statement))
 
 
 def omitted(table: str, events: int, why: str, *, among: int) -> CaptureProblem:
     """Returns the warning for events that have a mark in place of their row. `why` is the newest one's reason."""
-    sentence = (
+    cause = (
         f"the row was omitted from {counted(events, 'event')} of {table}, among the newest {among:,} jobs of the last "
-        f"day, most recently because {why}: correct the cause, then run `{snapshot_command(table)}`"
+        f"day, most recently because {why}"
     )
-    return CaptureProblem("omitted", "warning", sentence)
+    return _problem("omitted", "warning", cause, f"correct the cause, then run `{snapshot_command(table)}`")
 
 
 def warnings(
@@ -112,24 +123,27 @@ def warnings(
     Both are usual for a while: a capture may precede its destination, and a snapshot takes time.
     """
     if unwanted := [topic for topic, names in by_topic.items() if not names]:
-        sentence = (
-            f"nobody subscribes to {', '.join(unwanted)}, so these jobs of {capture.table} stay unrouted: add "
-            f"{capture.topic}.* to the topics of a destination, and run `relay sync` and `relay route`"
-        )
-        yield CaptureProblem("no_subscriber", "warning", sentence)
+        cause = f"nobody subscribes to {', '.join(unwanted)}, so these jobs of {capture.table} stay unrouted"
+        remedy = f"add {capture.topic}.* to the topics of a destination, and run `relay sync` and `relay route`"
+        yield _problem("no_subscriber", "warning", cause, remedy)
     for each in snapshots:
         if each.finished_at is None:
-            sentence = (
-                f"a snapshot of {capture.table} has sent {counted(each.sent, 'row')}, and is not finished: if its "
-                f"command has ended, `{snapshot_command(capture.table, each.destination)}` continues it, and with "
-                "--abort gives it up"
+            cause = f"a snapshot of {capture.table} has sent {counted(each.sent, 'row')}, and is not finished"
+            remedy = (
+                f"if its command has ended, `{snapshot_command(capture.table, each.destination)}` continues it, and "
+                "with --abort gives it up"
             )
-            yield CaptureProblem("snapshot_unfinished", "warning", sentence)
+            yield _problem("snapshot_unfinished", "warning", cause, remedy)
 
 
 def reworded(capture: Capture, change: Callable[[str], str]) -> Capture:
-    """Returns the capture with `change` applied to the sentence of each problem."""
-    return replace(capture, problems=[replace(each, sentence=change(each.sentence)) for each in capture.problems])
+    """Returns the capture with `change` applied to the remedy of each problem."""
+    problems = [_problem(each.kind, each.level, each.cause, change(each.remedy)) for each in capture.problems]
+    return replace(capture, problems=problems)
+
+
+def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, remedy: str) -> CaptureProblem:
+    return CaptureProblem(kind, level, Advice(cause, remedy), cause, remedy)
 
 
 def snapshot_command(table: str, destination: str | None = None) -> str:

@@ -5,6 +5,7 @@ from dataclasses import astuple, dataclass
 from typing import Any, NamedTuple
 
 from relay.text.counts import counted
+from relay.text.sentences import Advice
 
 # Fewer tenants can fail together by chance. The alert RelayEndpointsFailing has the same rule as `outage`.
 _FEWEST_TENANTS = 5
@@ -77,17 +78,19 @@ def line(census: Census) -> str:
     return f"{total}: {', '.join(others)}"
 
 
-def outage(census: Census, delivered_per_h: float) -> str | None:
+def outage(census: Census, delivered_per_h: float) -> Advice | None:
     """Returns a sentence if so many endpoints fail at once that their tenants are unlikely to be the cause.
 
     An endpoint without jobs cannot fail. So where most endpoints rarely get one, an outage shows in another way: more
     tenants begin to fail than jobs are delivered.
     """
     if census.failing_tenants >= _FEWEST_TENANTS and census.failing > census.healthy:
-        return f"{census.failing:,} of {census.failing + census.healthy:,} active endpoints fail at once; {_ADVICE}"
+        cause = f"{census.failing:,} of {census.failing + census.healthy:,} active endpoints fail at once"
+        return Advice(cause, _ADVICE, "; ")
     if census.newly_failing_tenants >= _FEWEST_TENANTS and census.newly_failing_tenants > delivered_per_h:
         tenants = counted(census.newly_failing_tenants, "tenant")
-        return f"endpoints of {tenants} began to fail within an hour, and hardly a job is delivered; {_ADVICE}"
+        cause = f"endpoints of {tenants} began to fail within an hour, and hardly a job is delivered"
+        return Advice(cause, _ADVICE, "; ")
     return None
 
 

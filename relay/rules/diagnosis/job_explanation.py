@@ -11,6 +11,7 @@ from relay.rules.diagnosis.destination_condition import FOR_VISIT, Condition, ob
 from relay.rules.diagnosis.endpoint_explanation import EndpointCondition
 from relay.rules.matching.discard import described
 from relay.text.counts import counted
+from relay.text.sentences import Sentence, worded
 from relay.text.times import duration, instant
 
 _NO_RECORD = "its attempt records have been deleted"
@@ -24,7 +25,7 @@ def why(job: JobState, *, budget: int | None, condition: Condition | None, repli
     is what the live replicas know of the destination, None if no replica is connected or visits the database.
     `replicas` is the number of live replicas, whether or not they have the destination.
     """
-    return _situation(job, budget, condition, replicas) + _expired_leases(job.failures) + _missed(job)
+    return Sentence(_situation(job, budget, condition, replicas), _expired_leases(job.failures), _missed(job))
 
 
 def why_of_endpoint(
@@ -45,7 +46,7 @@ def why_of_endpoint(
         place += f"; {_ASLEEP}"
     elif sendable:
         place += f"; {_for_slot(job) if replicas else obstacle(None)}"
-    return place + _expired_leases(job.failures) + _missed(job)
+    return Sentence(place, _expired_leases(job.failures), _missed(job))
 
 
 def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -60,7 +61,7 @@ def _situation(job: JobState, budget: int | None, condition: Condition | None, r
             return f"dead since {instant(job.finished_at)}: {detail}{blocking}; redrive or discard it"
         case "unrouted":
             missing = f"no destination subscribed to topic {job.topic} when the job was inserted"
-            return f"{missing}; `relay route` sends it to the current subscribers"
+            return Sentence(missing, worded("; `relay route` sends it to the current subscribers"))
         case "running":
             return _running(job, budget)
     return _waiting(job, budget, condition, replicas)
@@ -106,8 +107,8 @@ def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
         detail = f", since it was older than the max_age_s of {job.destination}"
     ended = f"discarded at {instant(job.finished_at)} as {described(reason, job.superseded_by)}{detail}"
     if job.entity_key is None:
-        return f"{ended}; `relay dead redrive {job.id}` sends it after all"
-    return f"{ended}; `relay dead redrive {job.id} --force` sends it after all, possibly out of order"
+        return Sentence(ended, worded(f"; `relay dead redrive {job.id}` sends it after all"))
+    return Sentence(ended, worded(f"; `relay dead redrive {job.id} --force` sends it after all, possibly out of order"))
 
 
 def _discarded(job: JobState) -> str:
@@ -135,7 +136,7 @@ def _waiting(job: JobState, budget: int | None, condition: Condition | None, rep
     place, sendable = _place(job, budget)
     reasons.append(place)
     if sendable and job.paused_why is None:
-        reasons.append(_unsent(job, budget, condition, replicas))
+        return Sentence(place, "; ", _unsent(job, budget, condition, replicas))
     return "; ".join(reasons)
 
 
@@ -176,7 +177,9 @@ def _later(job: JobState, budget: int | None) -> str:
 def _unsent(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
     if budget is None and not job.registered:
         if job.destination == FAULT_DESTINATION:
-            return "its row has no usable key or tenant, or cannot be sent whole; `relay capture` says what to do"
+            return worded(
+                "its row has no usable key or tenant, or cannot be sent whole; `relay capture` says what to do"
+            )
         return f"destination {job.destination} is neither registered nor in this configuration: check the spelling"
     if condition and condition.asleep:
         return obstacle(condition) or _ASLEEP

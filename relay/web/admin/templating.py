@@ -10,6 +10,7 @@ from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.dead_letters import BEHIND_CAP
 from relay.rules.diagnosis import endpoint_counts
 from relay.text.counts import by_name, counted
+from relay.text.sentences import worded
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.database_paths import in_database
@@ -63,6 +64,7 @@ class Templating:
             jobs_path=jobs_path,
             dead_path=dead_path,
             finding_path=finding_path,
+            worded=worded,
             census_paths=CENSUS_PATHS,
             census_parts=endpoint_counts.parts,
         )

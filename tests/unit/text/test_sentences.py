@@ -1,0 +1,29 @@
+"""Only the relay's own commands get --database, and the parts of a sentence outlast errors and copies."""
+
+import copy
+
+from relay.errors import RelayError
+from relay.text.commands import on_database, shell_word
+from relay.text.sentences import Advice, worded
+
+
+def test_a_value_is_not_searched_for_commands_or_fields() -> None:
+    sentence = worded("{name} is gone; run `relay route`", name="`relay sync` {x}")
+    assert on_database(sentence, "north") == "`relay sync` {x} is gone; run `relay route --database north`"
+
+
+def test_a_name_that_contains_the_option_does_not_replace_it() -> None:
+    for name in ("old--database", "a --database b"):
+        sentence = f"run `relay capture snapshot {shell_word(name, 'TABLE')}`"
+        assert on_database(sentence, "north").endswith(" --database north`")
+
+
+def test_a_stray_backtick_hides_no_command() -> None:
+    for quoted in ("`", "`relay job"):
+        assert on_database(f"{quoted}: run `relay route`", "north") == f"{quoted}: run `relay route --database north`"
+
+
+def test_an_error_and_a_copy_keep_the_parts() -> None:
+    advice = Advice("`relay sync`: a", "run `relay route`")
+    for each in (str(RelayError(advice)), copy.deepcopy(advice)):
+        assert on_database(each, "north") == "`relay sync`: a: run `relay route --database north`"
