@@ -222,6 +222,9 @@ fleet: $(READY) ## check the limits for the whole fleet while 1 replica becomes 
 crowd: $(READY) ## check that 40, and then 2,000, broken destinations delay no healthy one; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.crowd $(if $(QUICK),--quick) $(if $(JSON),--json)
 
+capacity: $(READY) ## measure how much of a small receiver's capacity is used, and how long good jobs wait behind bad ones (Debian: nginx-light gunicorn); JSON=1 ONLY=limit_req
+	@$(BIN)/python -m tests.stress.capacity $(if $(JSON),--json) $(if $(ONLY),--only '$(ONLY)')
+
 tenants: $(READY) ## measure what 100,000 endpoints of 20,000 tenants cost, a tenth of them broken; QUICK=1 JSON=1 ONLY=deliveries
 	@$(BIN)/python -m tests.stress.tenants $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
 

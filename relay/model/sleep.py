@@ -30,12 +30,13 @@ class Sighting(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A destination that was failing before this run began, with the rest of its Retry-After; see outages.sql."""
+    """A destination that was failing or full before this run began, with the rest of its Retry-After; see outages.sql."""
 
     name: str
     failures: int | None
     wait_s: float | None
     age_s: float | None
+    narrowed: int | None = None
 
 
 class Visited(NamedTuple):

@@ -104,9 +104,12 @@ class Beat:
         reported.until_s = began_s
 
     async def leave_breakers(self) -> None:
-        """Stores the breakers, failures and Retry-After waits in the database for later runs, after the last beat."""
-        state = await self._state()
-        if left := {name: each for name, each in state.items() if "breaker" in each or "failures" in each}:
+        """Stores breakers, failures, narrowed windows and Retry-After waits for later runs, after the last beat."""
+        left = {name: each for name, each in (await self._state()).items() if "breaker" in each or "failures" in each}
+        for name, queue in self._queues().items():
+            if window := queue.flow.narrowed:
+                left.setdefault(name, {})["window"] = window
+        if left:
             await self._fleet.leave_state(left)
 
     async def _fingerprint(self) -> None:

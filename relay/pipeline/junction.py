@@ -134,10 +134,12 @@ class Junction:
         A destination whose breaker was not closed waits for the rest of its Retry-After, and then begins with a probe.
         """
         now_s, queues = time.monotonic(), self.dispatcher.queues
-        for name, failures, wait_s, age_s in outages:
+        for name, failures, wait_s, age_s, narrowed in outages:
             if name not in queues:
                 continue
             flow = queues[name].flow
+            if narrowed:
+                flow.narrow(narrowed)
             if failures is not None:
                 flow.failures = max(flow.failures, failures)
             elif flow.state(now_s) == "closed":

@@ -18,6 +18,8 @@ from relay.telemetry.sources import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
 _AHEAD_S = 0.05
+# Under a learned limit, time that is lost to a slow claim cannot be made up for with further requests.
+_PACED_AHEAD_S = 0.4
 # At most so many jobs are claimed ahead for each slot. If they wait for `_STALE_S`, the receiver has become slow, and
 # all but one for each slot are released. Otherwise they would keep urgent jobs waiting, and would still be sent long
 # after the destination was paused.
@@ -320,7 +322,8 @@ class DestinationQueue:
         limited = (each.rate_per_s, each.rate_per_s_total, each.max_in_flight_total) != (None, None, None)
         if limited or self.flow.state(now_s) != "closed":
             return 0
-        return min(_MOST_AHEAD * each.max_in_flight, math.ceil(self._rate_per_s(now_s) * _AHEAD_S))
+        ahead_s = _PACED_AHEAD_S if self.flow.is_paced else _AHEAD_S
+        return min(_MOST_AHEAD * each.max_in_flight, math.ceil(self._rate_per_s(now_s) * ahead_s))
 
     def _rate_per_s(self, now_s: float) -> float:
         """Returns how many jobs finish per second, as a moving average.

@@ -224,6 +224,16 @@ class FlowControl:
         return max(0, min(slots, *(bucket.whole(now_s) for bucket in self._buckets))) if self._buckets else slots
 
     @property
+    def narrowed(self) -> int | None:
+        """The window, if it is less than `max_in_flight`."""
+        return self._window if self._window < self._max_in_flight else None
+
+    @property
+    def is_paced(self) -> bool:
+        """Whether a learned rate applies."""
+        return self._pace is not None
+
+    @property
     def is_full(self) -> bool:
         """Whether the state is closed and every slot is taken."""
         return self._closed and self.in_flight >= self._window

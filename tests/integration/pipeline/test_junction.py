@@ -139,9 +139,7 @@ async def test_a_database_that_stops_may_claim_nothing():
 
 async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
     async with harness() as it:
-        it.junction.recall(
-            "a", [Outage(name, failed_here=False, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")]
-        )
+        it.junction.recall([Outage(name, failures=None, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")])
         assert it.junction.held("a", retry=False) == ["shop"]
 
 

@@ -29,12 +29,25 @@ def test_a_removed_rate_limit_for_the_fleet_holds_no_job_back() -> None:
     assert queue.flow.free(time.monotonic()) == SHOP.max_in_flight
 
 
-def test_the_breaker_of_a_database_closes_with_its_first_success(caplog: pytest.LogCaptureFixture) -> None:
+def logged(caplog: pytest.LogCaptureFixture, *attempts: tuple[str, str]) -> list[str]:
+    """The events of attempts, each with its database and its signal."""
     caplog.set_level(logging.INFO)
-    queue, sent = DestinationQueue(SHOP), replace(job(1), database="a")
-    queue.blame.suspects.add("a")
-    failed = AttemptResult(Settlement(sent, "pending", failure=FAILURE), "failure")
-    for result in (failed, AttemptResult(Settlement(sent, "done"), "success")):
-        queue.flow.take(0.0)
-        queue.finish(sent, result, 0.0, 0.5)
-    assert [each.getMessage() for each in records(caplog)] == ["database_breaker_opened", "database_breaker_closed"]
+    queue = DestinationQueue(SHOP)
+    for database, signal in attempts:
+        sent = queue.start(replace(job(1), database=database), time.monotonic())
+        ended = Settlement(sent, "done") if signal == "success" else Settlement(sent, "pending", failure=FAILURE)
+        queue.finish(sent, AttemptResult(ended, signal), time.monotonic(), 0.5)
+    return [each.getMessage() for each in records(caplog)]
+
+
+def test_a_database_whose_jobs_fail_beside_a_healthy_one_is_logged_until_its_first_success(caplog) -> None:
+    events = logged(caplog, *[("a", "error"), ("b", "success")] * 20, ("a", "success"))
+    assert events == ["database_breaker_opened", "database_breaker_closed"]
+
+
+def test_no_database_is_blamed_while_none_has_a_success(caplog) -> None:
+    assert logged(caplog, *[("a", "error"), ("b", "error")] * 20) == ["breaker_opened"]
+
+
+def test_a_breaker_that_opens_and_closes_in_turn_is_logged_once(caplog) -> None:
+    assert logged(caplog, *([("", "error")] * 10 + [("", "success")]) * 5) == ["breaker_opened", "breaker_closed"]

@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import Answer, ErrorClass, Fault, Signal
 from relay.rules.flow.fleet_rate_limit import NO_SHARE, Share
-from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, Signal, signal
+from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, signal
 
 
 def take(flow: FlowControl, jobs: int, now_s: float, *, retry: bool = False) -> None:
@@ -144,14 +144,10 @@ def test_each_failed_probe_doubles_the_open_time_up_to_60_s() -> None:
     assert waits == [1, 2, 4, 8, 16, 32, 60, 60, 60]
 
 
-def test_only_a_full_window_resets_the_open_time() -> None:
-    flow = opened(max_in_flight=4)
-    attempt(flow, "success", 1)
-    for _ in range(FAILURES_TO_OPEN):
-        attempt(flow, "failure", 1)
-    assert flow.next_change_s(1) == 2
-    for _ in range(3):
-        attempt(flow, "success", 3)
+def test_a_success_resets_the_open_time() -> None:
+    flow = opened()
+    attempt(flow, "failure", 1)
+    attempt(flow, "success", 3)
     for _ in range(FAILURES_TO_OPEN):
         attempt(flow, "failure", 3)
     assert flow.next_change_s(3) == 1
@@ -403,9 +399,14 @@ def test_an_answer_below_500_counts_as_success(status: int) -> None:
     assert signal(Answer(status, {}, b"")) == "success"
 
 
-@pytest.mark.parametrize("status", [101, 429, 500, 502, 503, 504, 599, 999])
-def test_429_5xx_and_improper_answers_count_as_failure(status: int) -> None:
+@pytest.mark.parametrize("status", [429, 502, 503, 504])
+def test_the_statuses_of_a_receiver_that_is_down_or_full_count_as_failure(status: int) -> None:
     assert signal(Answer(status, {}, b"")) == "failure"
+
+
+@pytest.mark.parametrize("status", [101, 500, 501, 599, 999])
+def test_other_5xx_and_improper_answers_count_as_error(status: int) -> None:
+    assert signal(Answer(status, {}, b"")) == "error"
 
 
 @pytest.mark.parametrize("error_class", list(ErrorClass))

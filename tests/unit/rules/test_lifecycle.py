@@ -12,7 +12,6 @@ from typing import get_args
 
 import pytest
 
-from relay.rules.databases.failure_attribution import Blame
 from relay.rules.databases.lifecycle import CHECK_S, Load, Serving, State, Work
 from relay.rules.databases.server_limits import Server
 from relay.rules.databases.waitlist import Waitlist
@@ -35,8 +34,8 @@ SEEDS = range(6)
 class Receiver:
     def __init__(self, behaviour):
         self.behaviour = behaviour
-        self.flow, self.blame = FlowControl(SLOTS, behaviour[3]), Blame()
-        self.waitlist = Waitlist(self.flow, self.blame)
+        self.flow = FlowControl(SLOTS, behaviour[3])
+        self.waitlist = Waitlist(self.flow)
         self.attempts = 0
 
 
@@ -105,8 +104,7 @@ class Database:
             if not (waking and self.name in each.waitlist.called)
             and (
                 each.flow.holds_back(now_s, retry=False, backlog=bool(self.world.rivals(each)))
-                or each.waitlist.has_probe_for_other(self.name, now_s)
-                or each.waitlist.bars(self.name, now_s, self.world.rivals(each))
+                or each.waitlist.has_probe_for_other(self.name, now_s, retry=False)
             )
         }
 
@@ -125,10 +123,8 @@ class Database:
     def send(self):
         now_s = self.world.now_s
         for job in [job for job in self.jobs if job.ends_s is None]:
-            receiver, rivals = job.receiver, self.world.rivals(job.receiver)
-            if receiver.waitlist.bars(self.name, now_s, rivals):
-                receiver.waitlist.join(self.name)
-            elif receiver.flow.free(now_s):
+            receiver = job.receiver
+            if receiver.flow.free(now_s):
                 receiver.flow.take(now_s)
                 receiver.waitlist.leave(self.name)
                 receiver.attempts += 1
@@ -140,9 +136,7 @@ class Database:
         now_s = self.world.now_s
         for job in [job for job in self.jobs if job.ends_s is not None and job.ends_s <= now_s]:
             receiver, (outcome, retry_after_s, took_s, _) = job.receiver, job.receiver.behaviour
-            by_job, closed = outcome == "failure" and not retry_after_s, receiver.flow.state(now_s) == "closed"
-            signal = receiver.blame.judge(self.name, outcome, now_s, 0.0, by_job=by_job, closed=closed)
-            receiver.flow.finish(signal, now_s, 0.0, retry_after_s, took_s=took_s)
+            receiver.flow.finish(outcome, now_s, 0.0, retry_after_s, took_s=took_s)
             job.ends_s, self.settled_s = None, now_s
             if outcome == "success":
                 job.done_s = now_s
@@ -188,7 +182,7 @@ class World:
                 if each.machine.state == "awake":
                     each.send()
             for receiver in self.receivers:
-                for name in receiver.waitlist.call(self.now_s, self.rivals(receiver)):
+                for name in receiver.waitlist.call(self.now_s, has_rivals=bool(self.rivals(receiver)), may_send=bool):
                     self.databases[name].machine.call()
             assert self.count("visiting") <= VISITS + RETRIES
             if self.databases["db0"].machine.sleeps:
@@ -290,17 +284,3 @@ def test_maintenance_keeps_a_database_awake_for_a_limited_time() -> None:
     machine.drained(10, untidy)
     machine.closed(10)
     assert machine.is_at_rest
-
-
-@pytest.mark.parametrize(
-    ("waiting", "probes", "expected"), [("south", 1, True), ("north", 1, False), ("south", 2, False)]
-)
-def test_only_a_database_that_has_not_failed_expects_a_second_probe(waiting, probes, expected) -> None:
-    receiver = Receiver(FINE)
-    receiver.blame.failed.add("north")
-    receiver.flow.probe()
-    for now_s in range(0, 10 * probes, 10):
-        receiver.flow.take(now_s)
-        receiver.flow.finish("failure", now_s, 0.0)
-    receiver.waitlist.join(waiting)
-    assert receiver.waitlist.expects_call(now_s) is expected

@@ -3,12 +3,13 @@
 --
 -- `failures` are the failed attempts in a row that the latest replica has counted; null if it had opened the breaker,
 -- or if nothing but the failure is known. `wait_s` is what remains of a Retry-After, and `age_s` says when that began.
--- Both are null without one, and for one that an operator has ended.
+-- Both are null without one, and for one that an operator has ended. `narrowed` is the window with which the last run
+-- has ended, if it was not the full one.
 --
 -- locks   none.
 -- index   none: outbox.replica and the registry are scanned, once in a run.
 -- order   none; a destination may have several rows.
-SELECT s.key AS name, NULL::integer AS failures, w.wait_s, w.age_s
+SELECT s.key AS name, NULL::integer AS failures, w.wait_s, w.age_s, NULL::integer AS narrowed
   FROM outbox.replica r
  CROSS JOIN LATERAL jsonb_each(r.state) s
   LEFT JOIN LATERAL (
@@ -27,6 +28,11 @@ SELECT d.name,
          WHERE r.state -> d.name ? 'failures'
          ORDER BY r.seen_at DESC
          LIMIT 1),
-       NULL, NULL
+       NULL, NULL, NULL
   FROM outbox.destination d
  WHERE d.failing OR d.failing_since IS NOT NULL
+ UNION ALL
+SELECT s.key, 0, NULL, NULL, (s.value ->> 'window')::integer
+  FROM (SELECT r.state FROM outbox.replica r ORDER BY r.seen_at DESC LIMIT 1) latest
+ CROSS JOIN LATERAL jsonb_each(latest.state) s
+ WHERE s.value ? 'window'

@@ -1,0 +1,75 @@
+"""Receivers that take little: real programs with a limit, and large ones that must not be mistaken for them."""
+
+import asyncio
+import contextlib
+import random
+import shutil
+import socket
+
+from aiohttp import web
+
+from tests.support.nginx import nginx
+from tests.support.receiver import Receiver
+
+_APPLICATION = """
+import time
+
+def application(environment, start_response):
+    environment["wsgi.input"].read()
+    time.sleep(1)
+    start_response("204 No Content", [])
+    return []
+"""
+
+
+@contextlib.asynccontextmanager
+async def large(_folder, *, takes_s, failing=0.0, status=503):
+    """Yields the URL of a receiver that takes any number of requests, and fails a share of them at random."""
+    rng = random.Random(1)
+
+    async def answer(_arrival):
+        if rng.random() < failing:
+            return web.Response(status=status)
+        await asyncio.sleep(takes_s)
+        return web.Response(status=204)
+
+    async with Receiver(answer) as receiver:
+        yield receiver.url()
+
+
+@contextlib.asynccontextmanager
+async def _limited(folder, zone, limit, *, takes_s, retry_after):
+    header = "add_header Retry-After 1 always;" if retry_after else ""
+    async with (
+        large(folder, takes_s=takes_s) as url,
+        nginx(folder, f"{limit} {header} proxy_pass {url};", zone) as origin,
+    ):
+        yield f"{origin}/relay/"
+
+
+def limit_conn(folder, *, retry_after=False):
+    """nginx passes 8 requests at once to an application that takes 100 ms, and answers the others with 429."""
+    zone = "limit_conn_zone $server_port zone=all:1m; limit_conn_status 429; limit_conn_log_level info;"
+    return _limited(folder, zone, "limit_conn all 8;", takes_s=0.1, retry_after=retry_after)
+
+
+def limit_req(folder, *, retry_after=False):
+    """nginx passes 20 requests a second with bursts of 10, and answers the others with 429."""
+    zone = "limit_req_zone $server_port zone=all:1m rate=20r/s; limit_req_status 429; limit_req_log_level info;"
+    return _limited(folder, zone, "limit_req zone=all burst=10 nodelay;", takes_s=0.0, retry_after=retry_after)
+
+
+@contextlib.asynccontextmanager
+async def gunicorn(folder):
+    """Four workers take a second for each request. The others wait in the socket's queue."""
+    (folder / "slow.py").write_text(_APPLICATION)
+    with socket.create_server(("127.0.0.1", 0), backlog=2048) as listener:
+        options = ("--workers=4", f"--bind=fd://{listener.fileno()}", f"--chdir={folder}", "--log-level=critical")
+        process = await asyncio.create_subprocess_exec(
+            shutil.which("gunicorn"), *options, "--graceful-timeout=1", "slow", pass_fds=[listener.fileno()]
+        )
+        try:
+            yield f"http://127.0.0.1:{listener.getsockname()[1]}/"
+        finally:
+            process.terminate()
+            await process.wait()

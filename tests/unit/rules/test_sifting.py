@@ -1,0 +1,90 @@
+"""What flow control allows while a receiver answers, but fails the jobs."""
+
+import pytest
+
+from relay.rules.flow.flow_control import EXTRAS_PER_S, FAILURES_TO_OPEN, FlowControl
+
+
+def attempt(flow, outcome, now_s, *, retry=False, retry_after_s=None):
+    """Returns whether the attempt was an extra one."""
+    extra = flow.take(now_s, retry=retry)
+    flow.finish(outcome, now_s, 0.0, retry_after_s, retry=retry, extra=extra)
+    return extra
+
+
+def opened_by(outcome, **settings):
+    flow = FlowControl(64, **settings)
+    for _ in range(FAILURES_TO_OPEN):
+        attempt(flow, outcome, 0)
+    return flow
+
+
+def requests(flow, outcome, *, seconds, late_s=0.01):
+    """Sends whatever is allowed, each time `late_s` after it is. Returns the times of first attempts and of retries."""
+    now_s, first, retries = 0.0, [], []
+    while (now_s := now_s + flow.next_change_s(now_s) + late_s) < seconds:
+        retry = flow.free_for_retries(now_s) > 0
+        attempt(flow, outcome, now_s, retry=retry)
+        (retries if retry else first).append(now_s)
+    return first, retries
+
+
+def test_a_receiver_that_is_down_gets_only_probes():
+    first, retries = requests(opened_by("failure"), "failure", seconds=600)
+    assert (len(first), len(retries)) == (0, 14)
+
+
+def test_a_receiver_that_fails_every_job_gets_those_probes_and_five_first_attempts_a_second():
+    first, retries = requests(opened_by("error"), "error", seconds=600)
+    assert len(retries) == 14
+    assert len(first) == pytest.approx(600 * EXTRAS_PER_S, abs=1)
+
+
+def test_slow_errors_do_not_lower_that_pace_or_keep_the_probe_waiting():
+    flow = opened_by("error")
+    assert [flow.take(tick / 5) for tick in range(1, 11)] == [True] * 10
+    assert flow.free_for_retries(2) == 1
+
+
+def test_a_rate_limit_also_binds_extra_attempts():
+    first, retries = requests(opened_by("error", rate_per_s=1), "error", seconds=109)
+    assert len(first) + len(retries) == pytest.approx(100, abs=1)
+
+
+def test_the_success_of_an_extra_attempt_closes_the_breaker():
+    flow = opened_by("error")
+    assert attempt(flow, "success", 0.5)
+    assert (flow.state(0.5), flow.free(0.5)) == ("closed", 2)
+
+
+def test_sifting_outlasts_two_failures_but_not_three():
+    flow, sifts = opened_by("error"), []
+    for tick in range(3):
+        attempt(flow, "failure", tick / 4)
+        sifts.append(flow.sifts)
+    assert sifts == [True, True, False]
+
+
+def test_a_retry_after_stops_extra_attempts_however_long_the_breaker_is_open():
+    flow = opened_by("error")
+    requests(flow, "error", seconds=70)
+    assert attempt(flow, "failure", 71, retry_after_s=5)
+    assert (flow.state(75), flow.free(75), flow.free(76)) == ("held", 0, 1)
+
+
+def test_a_probe_that_gets_an_error_begins_sifting():
+    flow = opened_by("failure")
+    assert not attempt(flow, "error", 1)
+    assert (flow.state(1), flow.free(1), flow.free_for_retries(1)) == ("open", 1, 0)
+
+
+def test_first_attempts_keep_their_place_while_retries_are_released():
+    flow = opened_by("error")
+    assert (flow.gives_up(0), flow.gives_up(0, retry=True)) == (False, True)
+
+
+def test_an_endpoint_gets_no_probe_that_its_row_has_not_granted():
+    flow = opened_by("error", plans_probes=False)
+    assert (flow.free(1e6), flow.free_for_retries(1e6)) == (1, 0)
+    flow.probe()
+    assert flow.free_for_retries(1e6) == 1

@@ -1,0 +1,53 @@
+"""Which of the databases that a destination holds back it wakes next."""
+
+import pytest
+
+from relay.rules.databases.waitlist import LAPSE_S, Waitlist
+from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FlowControl
+
+
+def after(*outcomes, waiting="ab", retries=False):
+    """The waitlist of a destination whose attempts have ended so at 0 s."""
+    flow = FlowControl(8)
+    for outcome in outcomes:
+        flow.take(0)
+        flow.finish(outcome, 0, 0.0)
+    waitlist = Waitlist(flow)
+    for name in waiting:
+        waitlist.join(name, retries=retries)
+    return waitlist
+
+
+def call(waitlist, now_s):
+    return waitlist.call(now_s, has_rivals=False, may_send=bool)
+
+
+DOWN, ERRING = ["failure"] * FAILURES_TO_OPEN, ["error"] * FAILURES_TO_OPEN
+
+
+def test_a_probe_for_which_a_database_was_called_is_no_reason_for_another_to_wake():
+    assert not after(*DOWN, waiting="").has_probe_for_other("b", 1, retry=False)
+    assert after(*DOWN, waiting="a").has_probe_for_other("b", 1, retry=False)
+
+
+def test_the_next_database_is_called_if_the_first_does_not_come():
+    waitlist = after(*DOWN)
+    assert [call(waitlist, now_s) for now_s in (0.5, 1, 2, 1 + LAPSE_S)] == [[], ["a"], [], ["b"]]
+
+
+@pytest.mark.parametrize(("retries", "called"), [(False, ["a"]), (True, [])])
+def test_sifting_calls_a_database_for_first_attempts_without_a_probe(retries, called):
+    assert call(after(*ERRING, retries=retries), 0.5) == called
+
+
+def test_a_database_that_may_not_send_is_passed():
+    assert after().call(0, has_rivals=False, may_send=lambda name: name != "a") == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "retries", "stays"),
+    [(DOWN, False, False), (["success", *DOWN], False, True), (ERRING, False, True), (ERRING, True, False)],
+    ids=["down", "full", "bad jobs before untried ones", "only bad jobs"],
+)
+def test_a_run_waits_for_a_breaker_only_if_jobs_can_still_be_delivered(outcomes, retries, stays):
+    assert after(*outcomes, retries=retries).expects_call(0.5) is stays
