@@ -35,11 +35,11 @@ _CUT_TO = 0.9
 _DEEPEST_CUT, _QUICK_RATE_PER_S = 0.25, 5.0
 _LOWEST_RATE_PER_S = 0.1
 # A limit that has rested before it was too much is known more exactly than one that was still growing quickly.
-_RESTS_AT, _FIRST_RESTS_AT = 0.9, 0.8
+_RESTS_AT, _FIRST_RESTS_AT = 0.92, 0.83
 # The rest lasts at least so many rounds and requests, and after a stop so many seconds.
-_REST_ROUNDS, _REST_REQUESTS, _REST_AFTER_STOP_S = 10, 60, 15.0
+_REST_ROUNDS, _REST_REQUESTS, _REST_AFTER_STOP_S = 10, 60, 20.0
 # The rate has this much room beyond what the slots allow, so that a receiver with few workers has each one busy.
-_AT_ONCE_SHARE = 0.85
+_AT_ONCE_SHARE = 0.8
 _SHORTEST_LATENCY_S = 0.001
 # A cut is useless if the receiver gets less than this share of the most that it has taken. So many such cuts
 # in a row end the limit.
@@ -210,7 +210,9 @@ class LearnedLimit:
         self._too_much_per_s = too_much_per_s
         self._rests_at = _RESTS_AT if self._rested_s > self._rest_s / 4 else _FIRST_RESTS_AT
         least_per_s = min(_DEEPEST_CUT * too_much_per_s, _QUICK_RATE_PER_S, 1 / self._latency_s)
-        per_s = min(_CUT_TO * taken_per_s, self._rests_at * too_much_per_s)
+        if stopped and self.value is not None:
+            least_per_s = too_much_per_s / 2  # the time of the stop makes `taken_per_s` too low
+        per_s = min(taken_per_s if stopped else _CUT_TO * taken_per_s, self._rests_at * too_much_per_s)
         per_s = max(per_s, least_per_s, _LOWEST_RATE_PER_S)
         self._set(now_s, per_s)
         round_s = max(_SHORTEST_ROUND_S, self._latency_s)
@@ -223,7 +225,7 @@ class LearnedLimit:
             return min(math.sqrt(per_s * self._too_much_per_s), resting_per_s)
         # The rate is back at the one that was too much after `_rest_s`, and far beyond it after twice as long.
         self._rested_s += lasted_s
-        return resting_per_s / math.pow(self._rests_at, min(self._rested_s / self._rest_s, 3) ** 6)
+        return resting_per_s / math.pow(self._rests_at, min(self._rested_s / self._rest_s, 5) ** 4)
 
     def _set(self, now_s: float, per_s: float) -> None:
         at_once = math.ceil(_AT_ONCE_SHARE * per_s * self._latency_s)
