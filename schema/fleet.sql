@@ -62,6 +62,20 @@ COMMENT ON TABLE outbox.sample IS
 COMMENT ON COLUMN outbox.sample.mark IS
     'While vacuum is held back: the ids of the unfinished jobs, the last id drawn, and the open transactions.';
 
+-- The gauges and `relay status` count only up to a cap. For the numbers beyond it, one replica counts all jobs.
+CREATE TABLE outbox.backlog (
+    latest     boolean          NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    counted_at timestamptz      NOT NULL,
+    took_s     double precision NOT NULL,              -- the next count waits 50 times as long
+    complete   boolean          NOT NULL,              -- false if it was cut short
+    counts     jsonb            NOT NULL,
+    earlier    jsonb            NOT NULL,              -- the sizes of the last minute, which give the trend
+    CONSTRAINT backlog_pkey PRIMARY KEY (latest),
+    CONSTRAINT backlog_is_one_row CHECK (latest)
+);
+
+COMMENT ON TABLE outbox.backlog IS 'The latest count of all unfinished jobs and dead letters, by destination.';
+
 -- A replica's own counters end with its process, so every replica adds its attempts to these rows.
 CREATE TABLE outbox.traffic (
     step        text        NOT NULL,
@@ -76,6 +90,7 @@ CREATE TABLE outbox.traffic (
     expired     integer     NOT NULL DEFAULT 0,
     superseded  integer     NOT NULL DEFAULT 0,
     filtered    integer     NOT NULL DEFAULT 0,
+    capped      boolean     NOT NULL DEFAULT false,
     CONSTRAINT traffic_pkey PRIMARY KEY (step, at, destination),
     CONSTRAINT traffic_step_is_known CHECK (step IN ('minute', 'hour'))
 ) WITH (
@@ -89,7 +104,8 @@ COMMENT ON TABLE outbox.traffic IS
     'backlog have no row.';
 COMMENT ON COLUMN outbox.traffic.at IS 'When the step began.';
 COMMENT ON COLUMN outbox.traffic.failed IS 'Failed attempts, including those that were retried.';
-COMMENT ON COLUMN outbox.traffic.backlog IS 'The largest sampled number of jobs that waited; the samples have limits.';
+COMMENT ON COLUMN outbox.traffic.backlog IS 'The largest sampled number of jobs that waited.';
+COMMENT ON COLUMN outbox.traffic.capped IS 'Whether backlog or dead is only a lower bound.';
 COMMENT ON COLUMN outbox.traffic.dead IS 'The largest sampled number of dead letters.';
 COMMENT ON COLUMN outbox.traffic.durations IS
     'The number of attempts in each bucket of the metric relay.attempt.duration.';

@@ -55,7 +55,8 @@ async def status(context: click.Context, *, destination: str | None, fail_on_fin
     A finding says why jobs do not arrive, and what to do. With DESTINATION, show only what concerns this one, and its
     URL, limits and retry policy as configured on this machine.
 
-    A count stops at 2000 divided by the number of destinations, but not below 20: `2000+` means 2000 or more.
+    Large numbers are from the replicas' last full count, whose time is shown. Without one, the command counts for a few
+    seconds; `2000+` means that a count was cut short. BACKLOG has the lateness of the oldest job, and the expected end.
     BLOCKED counts jobs that wait for an earlier job of their entity, BLOCKED BY DEAD entities blocked by a dead job.
     The last column says what keeps replicas from sending: a pause, an open circuit breaker, a Retry-After.
 
@@ -84,7 +85,7 @@ async def _print_one(settings: Settings, destination: str | None, *, as_json: bo
     # Credentials that are missing on this machine are not shown anyway.
     shown = None if own is None else configured(resolve_destination(destination, own, []))
     view = _OneDestination(found.destinations[0], shown, found.findings)
-    output.print_result(view, destination_text(view, found.cap, found.findings), json=as_json)
+    output.print_result(view, destination_text(view, found.counted_at, found.findings), json=as_json)
     return found.findings
 
 
@@ -110,7 +111,7 @@ async def _print_all(
 
 async def _status(database: Database, settings: Settings, destination: str | None) -> Status:
     """Returns the status of a database; with a `destination`, only what concerns that."""
-    found = await examine(database, Expected.by(settings))
+    found = await examine(database, Expected.by(settings), may_count=True)
     if destination is None:
         return found
     known = {each.name: each for each in found.destinations}
@@ -120,7 +121,9 @@ async def _status(database: Database, settings: Settings, destination: str | Non
     lanes = [each for each in found.lanes if each.destination == destination]
     findings = [each for each in found.findings if each.destination == destination or each.code in STOP_ALL]
     own = [known[destination]] if destination in known else []
-    return replace(found, destinations=own, lanes=lanes, unrouted=0, endpoints=None, findings=findings)
+    return replace(
+        found, destinations=own, lanes=lanes, unrouted=0, unrouted_more=False, endpoints=None, findings=findings
+    )
 
 
 @click.command()

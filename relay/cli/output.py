@@ -89,9 +89,9 @@ def paused_text(destination: str, paused: Paused) -> str:
     return "; ".join([*parts, addressed(f"`relay resume {destination}` resumes deliveries")])
 
 
-def capped(number: int, cap: int) -> str:
+def capped(number: int, cap: int | None) -> str:
     """Returns a count, with a + if it has reached its cap."""
-    return f"{number}+" if number >= cap else str(number)
+    return f"{number}+" if cap is not None and number >= cap else str(number)
 
 
 def bulk_text(report: Report) -> str:

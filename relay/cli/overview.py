@@ -14,11 +14,11 @@ from relay.rules.diagnosis import endpoint_counts
 from relay.text.commands import on_database
 from relay.text.counts import counted, some_of
 from relay.text.escaping import escaped
-from relay.text.times import duration
+from relay.text.times import duration, instant
 
 #: How many databases get a row.
 SHOWN = 20
-_COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S")
+_COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S", "LATE")
 # A finding in the few words of a row. The others have their code.
 _TROUBLES: Mapping[Code, str] = {
     "no_replica": "no replica serves it",
@@ -99,10 +99,10 @@ def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding]) -> str:
         if names := [each.database for each in hidden if bool(each.troubles) == troubled]:
             lines.append(f"{len(names):,} more {word} trouble: {some_of(names)}")
     statuses = [each.status for each in databases if each.status]
-    by_name: dict[str, list[tuple[DestinationStatus, int]]] = {}
+    by_name: dict[str, list[DestinationStatus]] = {}
     for status in statuses:
         for each in status.destinations:
-            by_name.setdefault(each.name, []).append((each, status.cap))
+            by_name.setdefault(each.name, []).append(each)
     if by_name:
         rows = [(name, *_sums(parts), _paused(parts)) for name, parts in sorted(by_name.items())]
         lines += ["", *table([("DESTINATION", *_COUNTS, ""), *rows])]
@@ -110,6 +110,8 @@ def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding]) -> str:
     total = f"{counted(len(databases), 'database')}, {troubled_count:,} with trouble"
     if ages_s := [status.asleep.seen_age_s for status in statuses if status.asleep]:
         total += f", {len(ages_s):,} asleep and seen within {duration(max(ages_s))}"
+    if times := [status.counted_at for status in statuses if status.counted_at and status.has_large_numbers]:
+        total += f", counted since {instant(min(times))}"
     total += "; `relay status --database NAME` shows one in full"
     return "\n".join([*lines, *(findings or [""]), *_endpoints(statuses), total])
 
@@ -121,30 +123,32 @@ def _database_row(each: Seen) -> tuple[str, ...]:
     remark = escaped("; ".join(remarks))
     if status is None:
         return (each.database, *("-" for _ in _COUNTS), "-", remark)
-    return (each.database, *_sums([(d, status.cap) for d in status.destinations]), str(len(status.replicas)), remark)
+    return (each.database, *_sums(status.destinations), str(len(status.replicas)), remark)
 
 
-def _sums(parts: Sequence[tuple[DestinationStatus, int]]) -> tuple[str, ...]:
-    """Returns the cells of `_COUNTS`, summed over destinations. Each destination comes with the cap of its counts."""
+def _sums(parts: Sequence[DestinationStatus]) -> tuple[str, ...]:
+    """Returns the cells of `_COUNTS`, summed over destinations."""
 
-    def total(field: str, *, more: bool = False) -> str:
-        more = more or any(getattr(each, field) >= cap for each, cap in parts)
-        return f"{sum(getattr(each, field) for each, _ in parts)}{'+' if more else ''}"
+    def total(field: str, form: str = "d") -> str:
+        more = any(field in each.capped for each in parts)
+        return f"{sum(getattr(each, field) for each in parts):{form}}{'+' if more else ''}"
 
-    ages_s = [each.oldest_due_age_s for each, _ in parts if each.oldest_due_age_s is not None]
+    ages_s = [each.oldest_due_age_s for each in parts if each.oldest_due_age_s is not None]
+    late_s = [each.outlook.late_s for each in parts if each.outlook and each.outlook.late_s is not None]
     return (
         total("due"),
         duration(max(ages_s)) if ages_s else "-",
         total("later"),
         total("running"),
-        total("blocked", more=any(each.blocked_more for each, _ in parts)),
+        total("blocked"),
         total("dead"),
-        f"{sum(each.done_per_s for each, _ in parts):.1f}",
+        total("done_per_s", ".1f"),
+        duration(max(late_s)) if late_s else "-",
     )
 
 
-def _paused(parts: Sequence[tuple[DestinationStatus, int]]) -> str:
-    paused = sum(bool(each.paused_why) for each, _ in parts)
+def _paused(parts: Sequence[DestinationStatus]) -> str:
+    paused = sum(bool(each.paused_why) for each in parts)
     return f"paused in {paused:,} of {counted(len(parts), 'database')}" if paused else ""
 
 

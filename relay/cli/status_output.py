@@ -1,6 +1,7 @@
 """Formats the tables of `relay status`."""
 
 from collections.abc import Collection, Sequence
+from datetime import datetime
 
 from relay.cli.findings_output import findings_lines
 from relay.cli.output import capped, table
@@ -14,6 +15,7 @@ from relay.operator.status.sleep import Asleep
 from relay.operator.status.snapshot import DestinationStatus, Status, WaitingLane
 from relay.operator.status.traffic import Traffic
 from relay.rules.diagnosis import endpoint_counts
+from relay.rules.diagnosis.backlog import Outlook
 from relay.rules.diagnosis.destination_condition import FOR_VISIT
 from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped
@@ -27,11 +29,12 @@ def status_text(status: Status) -> str:
     """The tables of `relay status`, the findings, and the replicas."""
     failing = _failing(status.findings)
     head = ("DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED BY DEAD", "DONE/S", "")
-    lines = table([head, *(_status_row(each, status.cap, failing) for each in status.destinations)])
+    lines = table([head, *(_status_row(each, failing) for each in status.destinations)])
     if not status.destinations:
         lines = [] if status.endpoints else [addressed(_UNREGISTERED)]
     if status.endpoints:
         lines += [*([""] if lines else []), *_endpoint_lines(status.endpoints)]
+    lines += _backlog_lines(status)
     if errors := [(each.name, each.last_error) for each in status.destinations if each.last_error]:
         rows = [(name, instant(e.at), e.trace_id or "-", escaped(f"{e.error_class}: {e.detail}")) for name, e in errors]
         lines += ["", *table([("LAST ERROR", "AT", "TRACE", "ERROR"), *rows])]
@@ -50,6 +53,21 @@ def status_text(status: Status) -> str:
         lines += ["", *table([titles, *(_lane_row(each, status.cap) for each in status.lanes)])]
     lines += findings_lines(status.findings) or ([""] if status.lanes else [])
     return "\n".join([*lines, _sleep_line(status.asleep) if status.asleep else _replicas_line(status)])
+
+
+def _backlog_lines(status: Status) -> list[str]:
+    """The table of the backlogs that are late, and the time of the count if it has given any number."""
+    outlooks = {each.name: each.outlook for each in status.destinations}
+    outlooks[ALL_ENDPOINTS] = status.endpoints.outlook if status.endpoints else None
+    rows = [
+        (name, str(each.jobs), duration(each.late_s or 0.0), each.sentence)
+        for name, each in outlooks.items()
+        if each and each.is_notable
+    ]
+    lines = ["", *table([("BACKLOG", "JOBS", "LATE", "TREND"), *rows])] if rows else []
+    if status.counted_at and (rows or status.has_large_numbers):
+        lines.append(f"counted at {instant(status.counted_at)}")
+    return lines
 
 
 def _replicas_line(status: Status) -> str:
@@ -84,7 +102,7 @@ def _endpoint_lines(endpoints: EndpointSummary) -> list[str]:
     return lines
 
 
-def destination_text(view: DestinationView, cap: int, findings: Sequence[Finding]) -> str:
+def destination_text(view: DestinationView, counted_at: datetime | None, findings: Sequence[Finding]) -> str:
     """The output of `relay status NAME`."""
     status, configured = view.status, view.configured
     error, usual = status.last_error, "asleep" if status.condition and status.condition.asleep else "sending"
@@ -92,13 +110,15 @@ def destination_text(view: DestinationView, cap: int, findings: Sequence[Finding
         ("state", _remark(status, _failing(findings)) or usual),
         ("last error", f"{instant(error.at)} {error.error_class}: {error.detail}" if error else None),
         ("trace", error.trace_id if error else None),
-        ("due", capped(status.due, cap)),
+        ("backlog", _backlog_text(status.outlook)),
+        ("counted at", instant(counted_at) if counted_at else None),
+        ("due", _number(status, "due")),
         ("oldest due", duration(status.oldest_due_age_s) if status.oldest_due_age_s is not None else None),
-        ("retrying", capped(status.retrying, cap)),
-        ("scheduled", capped(status.scheduled, cap)),
-        ("running", capped(status.running, cap)),
-        ("blocked", capped(status.blocked, 0 if status.blocked_more else cap)),
-        ("dead", capped(status.dead, cap)),
+        ("retrying", _number(status, "retrying")),
+        ("scheduled", _number(status, "scheduled")),
+        ("running", _number(status, "running")),
+        ("blocked", _number(status, "blocked")),
+        ("dead", _number(status, "dead")),
         ("last 5 minutes", _traffic_text(status.last_5_min)),
         ("last hour", _traffic_text(status.last_hour)),
         ("discarded in the last hour", by_name(status.discarded_last_hour) or None),
@@ -106,6 +126,16 @@ def destination_text(view: DestinationView, cap: int, findings: Sequence[Finding
     ]
     lines = table([(f"  {name}", escaped(text)) for name, text in facts if text is not None])
     return "\n".join([status.name, *lines, *findings_lines(findings)[:-1]])
+
+
+def _number(each: DestinationStatus, name: str) -> str:
+    return capped(getattr(each, name), each.cap_of(name))
+
+
+def _backlog_text(outlook: Outlook | None) -> str | None:
+    if outlook is None or outlook.late_s is None:
+        return None
+    return f"{counted(outlook.jobs, 'job')}, the oldest {duration(outlook.late_s)} late; {outlook.sentence}"
 
 
 def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
@@ -165,17 +195,17 @@ def _lane_row(lane: WaitingLane, cap: int) -> tuple[str, ...]:
     return (name, str(lane.holder), lane.why, capped(lane.behind, cap), duration(lane.age_s))
 
 
-def _status_row(each: DestinationStatus, cap: int, failing: Collection[str]) -> tuple[str, ...]:
+def _status_row(each: DestinationStatus, failing: Collection[str]) -> tuple[str, ...]:
     oldest = "-" if each.oldest_due_age_s is None else duration(each.oldest_due_age_s)
     return (
         each.name,
-        capped(each.due, cap),
+        _number(each, "due"),
         oldest,
-        capped(each.later, cap),
-        capped(each.running, cap),
-        capped(each.blocked, 0 if each.blocked_more else cap),
-        capped(each.dead, cap),
-        capped(each.standing_lanes, cap),
-        f"{each.done_per_s:.1f}",
+        _number(each, "later"),
+        _number(each, "running"),
+        _number(each, "blocked"),
+        _number(each, "dead"),
+        _number(each, "standing_lanes"),
+        f"{each.done_per_s:.1f}" + ("+" if "done_per_s" in each.capped else ""),
         escaped(_remark(each, failing) or ""),
     )

@@ -14,20 +14,25 @@ from relay.database.store import marks
 from relay.database.store.clock import Clock
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.database.store.rows import as_jsonb
+from relay.maintenance.counting import current_count
 from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.marks import Listing, Mark
-from relay.operator.status.endpoint_summary import census_statement
+from relay.operator.status.backlog import Count
+from relay.operator.status.endpoint_summary import census_statement, corrected_census
 from relay.operator.status.snapshot import (
     DestinationStatus,
     WaitingLane,
+    corrected,
+    corrected_unrouted,
     counted_destinations,
     lanes_to_read,
     share,
     what_to_count,
 )
 from relay.operator.status.vacuum import vacuum_holder
+from relay.rules.diagnosis.backlog import Counted, Held
 from relay.rules.diagnosis.endpoint_counts import Census
 from relay.rules.scans.cooldown import Cooldown
 from relay.rules.scans.marks import DEAD_ROWS
@@ -37,7 +42,7 @@ from relay.telemetry.instruments import REASONS
 from relay.telemetry.tally import Gauge, Tally
 
 # Where the count of one destination's jobs stops. With many destinations it stops earlier, so that the counts of all
-# together stay below CAP_OF_ALL, but not before CAP_AT_LEAST.
+# together stay below CAP_OF_ALL, but not before CAP_AT_LEAST. The full count gives the numbers beyond.
 CAP = 5_000
 CAP_OF_ALL = 40_000
 CAP_AT_LEAST = 100
@@ -48,6 +53,9 @@ LANES = 500
 _IDLE_FACTOR = 6
 # Among many endpoints some jobs always wait. That keeps no replica busy, but each minute of a chart needs a sample.
 _ENDPOINTS_FACTOR = 4
+_CAPPED = "relay.count.capped"
+# The numbers of a destination that have a gauge.
+_STATES = frozenset({"due", "later", "retrying", "scheduled", "blocked", "dead"})
 
 
 class Sampler:
@@ -58,6 +66,8 @@ class Sampler:
 
     Samples are also rarer while they are slow (`relay.rules.scans.cooldown`). While vacuum is held back, each sample
     leaves a mark, from which the next one continues.
+
+    While there are jobs to count, a full count precedes the sample, as often as its duration allows.
 
     A lock lets only one replica take it. So the database does this work once an interval, however many replicas there
     are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.
@@ -85,6 +95,7 @@ class Sampler:
         self._cooldown = Cooldown()
         self._cooldown_s = 0.0
         self._marker = Marker()
+        self._count: Count | None = None
         self._dead_rows = 0.0
         self._wanted = known_migrations()
         self._taken_s = time.monotonic()
@@ -108,12 +119,30 @@ class Sampler:
     async def step(self) -> float:
         """Reads the sample if that is due; returns the seconds until the next step."""
         if self.age_s >= self._rest_factor() * self._every_s():
-            await self._sample()
+            await self._count_and_sample()
         return self._every_s() * self._rng.uniform(0.8, 1.2)
 
     async def renew(self) -> None:
         """Takes a new sample whatever the age of the latest, since the database keeps it while it sleeps."""
-        await self._sample(renew=True)
+        await self._count_and_sample(renew=True)
+
+    async def leave(self) -> None:
+        """Writes the last attempts of a replica that stops, which has no time for a count."""
+        if self.age_s >= self._rest_factor() * self._every_s():
+            await self._sample()
+
+    async def _count_and_sample(self, *, renew: bool = False) -> None:
+        """A database without jobs is not counted. So a sample that is surprised by many is taken a second time."""
+        had_jobs = _has_jobs(self.gauges)
+        if had_jobs and (renew or self.age_s >= self._every_s()):
+            self._count = await current_count(self._database, every_s=0.0 if renew else self._every_s())
+        elif not had_jobs:
+            self._count = None
+        await self._sample(renew=renew)
+        is_capped = any(each.name == _CAPPED for each in self.gauges)
+        if not had_jobs and (is_capped or (renew and _has_jobs(self.gauges))):
+            self._count = await current_count(self._database, every_s=0.0)
+            await self._sample(renew=True)
 
     def _rest_factor(self) -> int:
         """At how many times `every_s` the sample is read again; 0 unless there is one and no job was settled since."""
@@ -157,8 +186,9 @@ class Sampler:
         held_back = vacuum.lasting and vacuum.dead_rows >= DEAD_ROWS
         mark, listing = await self._marker.move(transaction, last) if held_back else (None, None)
         [endpoints] = await transaction.fetch(*census_statement(CAP))
-        of_jobs = await _of_jobs(transaction, listing)
-        return [*of_jobs, *_of_endpoints(endpoints.into(Census)), *_of_vacuum(vacuum, marked=held_back)], mark
+        of_jobs = await _of_jobs(transaction, listing, self._count)
+        census = corrected_census(endpoints.into(Census), self._count)
+        return [*of_jobs, *_of_endpoints(census), *_of_vacuum(vacuum, marked=held_back)], mark
 
     def _report_clock(self) -> None:
         """Logs once when this machine's clock and the database's differ, and once when they agree again."""
@@ -174,7 +204,7 @@ def cap_of_each(registered: int) -> int:
     return min(CAP, share(CAP_OF_ALL, registered, least=CAP_AT_LEAST))
 
 
-async def _of_jobs(transaction: Transaction, listing: Listing | None) -> list[Gauge]:
+async def _of_jobs(transaction: Transaction, listing: Listing | None, count: Count | None) -> list[Gauge]:
     """Returns the gauges of jobs and lanes, without those that are 0: thousands of destinations may have no jobs.
 
     `listing` has the unfinished jobs, if a mark has given them.
@@ -182,24 +212,36 @@ async def _of_jobs(transaction: Transaction, listing: Listing | None) -> list[Ga
     [(registered, compared)] = await transaction.fetch("sample_scope", {})
     cap = cap_of_each(registered)
     rows = await transaction.fetch("status", what_to_count(listing, cap=cap, running=False))
-    names, gauges = [row.name for row in rows], list[Gauge]()
+    names, gauges = list[str](), list[Gauge]()
     async for part in slices(rows):
-        gauges += [gauge for each in counted_destinations(part, listing, cap=cap) for gauge in _of_destination(each)]
-    some = {**lanes_to_read(names, listing, LANES), "show": None, "cap": BEHIND, "retired": False}
+        for each in (corrected(found, count) for found in counted_destinations(part, listing, cap=cap)):
+            gauges += _of_destination(each)
+            if count and each.outlook:
+                gauges += _of_held(each, count.of(each.name))
+            else:
+                names.append(each.name)
+    some = {**lanes_to_read(names, listing, LANES, count), "show": None, "cap": BEHIND, "retired": False}
     lanes = [row.into(WaitingLane) for row in await transaction.fetch("lanes", some)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
+    unrouted, more = corrected_unrouted(unrouted, count) if unrouted >= CAP else (unrouted, False)
+    of_lanes = _of_lanes(lanes)
     disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])
     return [
         *gauges,
-        *_of_lanes(lanes),
+        *of_lanes,
         *(Gauge("relay.destination.disagreement", name, "", 1.0) for name in disagreeing),
         Gauge("relay.jobs.unrouted", "", "", unrouted),
+        *([Gauge(_CAPPED, "", "unrouted", 1.0)] if more else []),
+        *(Gauge(_CAPPED, name, "lanes", 1.0) for name in sorted({each.destination for each in of_lanes})),
+        Gauge("relay.count.age", "", "", count.age_s if count else 0.0),
     ]
 
 
 def _of_endpoints(census: Census) -> list[Gauge]:
     states = {"active": census.healthy, "failing": census.failing, "paused": census.paused, "disabled": census.disabled}
+    capped = {"waiting": census.waiting_more, "dead": census.dead_more}
     return [
+        *(Gauge(_CAPPED, ALL_ENDPOINTS, state, 1.0) for state, more in capped.items() if more),
         *(Gauge("relay.endpoints", "", state, endpoints) for state, endpoints in states.items()),
         Gauge("relay.endpoint.backlog", "", "", census.waiting),
         Gauge("relay.endpoint.dead_letters", "", "", census.dead),
@@ -218,8 +260,12 @@ def _of_vacuum(vacuum: Row, *, marked: bool) -> list[Gauge]:
     ]
 
 
+def _has_jobs(gauges: Sequence[Gauge]) -> bool:
+    return bool(_backlog(gauges)) or any(each.name == "relay.jobs.unrouted" and each.value for each in gauges)
+
+
 def _backlog(gauges: Sequence[Gauge]) -> dict[str, Counter[str]]:
-    """Returns the columns `backlog` and `dead` of outbox.traffic for each destination that has waiting or dead jobs."""
+    """Returns `backlog`, `dead` and `capped` of outbox.traffic for each destination that has waiting or dead jobs."""
     columns = {
         "relay.backlog.due": "backlog",
         "relay.backlog.later": "backlog",
@@ -232,15 +278,18 @@ def _backlog(gauges: Sequence[Gauge]) -> dict[str, Counter[str]]:
     for each in gauges:
         if each.name in columns and each.value:
             found.setdefault(each.destination or ALL_ENDPOINTS, Counter())[columns[each.name]] += int(each.value)
+    for each in gauges:
+        if each.name == _CAPPED and each.destination in found and each.reason != "lanes":
+            found[each.destination]["capped"] = 1
     return found
 
 
 def _of_destination(each: DestinationStatus) -> list[Gauge]:
-    unfinished = each.due + each.later + each.running + each.blocked
     to_send = each.due + each.retrying + each.running
     values = {
         "relay.backlog.due": each.due,
         "relay.backlog.age": each.oldest_due_age_s or 0.0,
+        "relay.backlog.lateness": (each.outlook.overdue_s or 0.0) if each.outlook and each.paused_why is None else 0.0,
         "relay.backlog.later": each.later,
         "relay.backlog.retrying": each.retrying,
         "relay.backlog.scheduled": each.scheduled,
@@ -248,24 +297,35 @@ def _of_destination(each: DestinationStatus) -> list[Gauge]:
         "relay.dead.letters": each.dead,
         "relay.destination.paused": each.paused_why is not None,
         "relay.destination.failing": each.failing_since is not None and each.paused_why is None and to_send > 0,
-        "relay.jobs.orphaned": unfinished if each.retired or not each.registered else 0,
+        "relay.jobs.orphaned": each.unfinished if each.retired or not each.registered else 0,
     }
-    return [Gauge(name, each.name, "", float(value)) for name, value in values.items() if value]
+    capped = [Gauge(_CAPPED, each.name, state, 1.0) for state in each.capped if state in _STATES]
+    return [*(Gauge(name, each.name, "", float(value)) for name, value in values.items() if value), *capped]
+
+
+def _of_held(each: DestinationStatus, count: Counted) -> list[Gauge]:
+    """Returns the gauges of `_of_lanes` from a full count."""
+    found: dict[str, list[Held]] = {}
+    for why, (lanes, behind, age_s) in count.held.items():
+        reason = "paused" if each.paused_why is not None and why != "dead" else why
+        if reason in REASONS:
+            found.setdefault(reason, []).append(Held(int(lanes), int(behind), age_s))
+    return [gauge for reason, some in found.items() for gauge in _of_reason(each.name, reason, some)]
 
 
 def _of_lanes(lanes: Sequence[WaitingLane]) -> list[Gauge]:
     """Adds up the lanes with waiting jobs that cannot advance, by destination and reason."""
-    found: dict[tuple[str, str], list[WaitingLane]] = {}
+    found: dict[tuple[str, str], list[Held]] = {}
     for each in lanes:
         if each.behind and each.why in REASONS:
-            found.setdefault((each.destination, each.why), []).append(each)
-    gauges = [
-        gauge
-        for (destination, reason), some in found.items()
-        for gauge in (
-            Gauge("relay.lanes.blocked", destination, reason, len(some)),
-            Gauge("relay.lanes.waiting", destination, reason, sum(each.behind for each in some)),
-            Gauge("relay.lanes.age", destination, reason, max(each.age_s for each in some)),
-        )
-    ]
+            found.setdefault((each.destination, each.why), []).append(Held(1, each.behind, each.age_s))
+    return [gauge for (destination, reason), some in found.items() for gauge in _of_reason(destination, reason, some)]
+
+
+def _of_reason(destination: str, reason: str, some: Sequence[Held]) -> list[Gauge]:
+    gauges = (
+        Gauge("relay.lanes.blocked", destination, reason, sum(each.lanes for each in some)),
+        Gauge("relay.lanes.waiting", destination, reason, sum(each.behind for each in some)),
+        Gauge("relay.lanes.age", destination, reason, max(each.age_s for each in some)),
+    )
     return [each for each in gauges if each.value]

@@ -48,7 +48,7 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
         with contextlib.suppress(*ERRORS):
             if until_idle:
                 await outbox.pipeline.configured.beat.leave_breakers()
-            await outbox.maintenance.sampler.step()
+            await outbox.maintenance.sampler.leave()
             await outbox.pipeline.configured.beat.report()
 
     task, _ = await race(write(), asyncio.sleep(_SAMPLE_S))

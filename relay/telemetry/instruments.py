@@ -398,6 +398,12 @@ INSTRUMENTS = (
         _sampled("relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, since its insert or its run_at."),
         of_others=_age_unless_paused,
     ),
+    _sampled(
+        "relay.backlog.lateness",
+        "s",
+        _DESTINATION,
+        "Lateness of the oldest job, unless paused or behind a dead letter.",
+    ),
     _sampled("relay.backlog.later", "{job}", _DESTINATION, "Jobs that wait for a retry or for their run_at."),
     _sampled("relay.backlog.retrying", "{job}", _DESTINATION, "Jobs that wait for a retry."),
     _sampled("relay.backlog.scheduled", "{job}", _DESTINATION, "Jobs that wait for their run_at."),
@@ -421,6 +427,8 @@ INSTRUMENTS = (
     _passing("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),
     _passing("relay.vacuum.horizon", "{transaction}", (), "Transactions since the oldest one that holds back vacuum."),
     _passing("relay.vacuum.holder", "{row}", ("holder",), "Dead rows of the job table, by who holds back vacuum."),
+    _sampled("relay.count.age", "s", (), "Age of the full count of the jobs when the sample was taken."),
+    _sampled("relay.count.capped", "", ("destination", "state"), "1 while this number of jobs is only a lower bound."),
     _sampled("relay.table.dead_rows", "{row}", (), "Dead rows of the job table."),
     Instrument(
         kind="gauge",

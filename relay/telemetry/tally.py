@@ -39,7 +39,7 @@ class Gauge(NamedTuple):
 
     @property
     def state(self) -> str:
-        """The label of `relay.endpoints`, which is stored likewise."""
+        """The label of `relay.endpoints` and `relay.count.capped`, which is stored likewise."""
         return self.reason
 
 

@@ -97,6 +97,7 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
         "destinations": names,
         "walk": share(LANES_WALKED, destinations),
         "first_ids": None,
+        "late_ids": [],
         "show": LANES_SHOWN,
         "cap": cap,
         "retired": True,

@@ -40,6 +40,7 @@ def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
             "destinations": list(destinations),
             "walk": walk,
             "first_ids": None,
+            "late_ids": [],
             "show": None,
             "cap": gauges.BEHIND,
             "retired": False,

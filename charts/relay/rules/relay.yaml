@@ -67,6 +67,17 @@ groups:
         annotations:
           summary: The oldest due job for {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} is {{ $value | humanizeDuration }} old
 
+      - alert: RelayBacklogLate
+        # Jobs that wait behind their own entity are not due. Where due jobs are old, RelayBacklogOld says so.
+        expr: |
+          max by (namespace, job, database, destination) (relay_backlog_lateness_seconds) > 900
+            unless max by (namespace, job, database, destination) (relay_backlog_age_seconds) > 300
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The oldest unfinished job for {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} is {{ $value | humanizeDuration }} late
+
       - alert: RelayDeadLettersGrowing
         expr: sum by (namespace, job, database, destination) (increase(relay_jobs_dead_total[15m])) > 0
         labels:
@@ -188,7 +199,7 @@ groups:
           summary: "{{ $labels.destination }} is paused{{ with $labels.database }} in database {{ . }}{{ end }}; its jobs wait"
 
       - alert: RelayUnroutedGrowing
-        expr: max by (namespace, job, database) (delta(relay_jobs_unrouted[15m])) > 0 or max by (namespace, job, database) (relay_jobs_unrouted) >= 5000 # counting stops there
+        expr: max by (namespace, job, database) (delta(relay_jobs_unrouted[15m])) > 0 or max by (namespace, job, database) (relay_jobs_unrouted) >= 5000 # a capped count stops there
         labels:
           severity: warning
         annotations:

@@ -45,6 +45,8 @@ SCHEMA_MISSING = (
     errors.InvalidColumnReference,
 )
 PRIVILEGE_MISSING = (errors.InsufficientPrivilege,)
+# The statement has reached statement_timeout.
+TOO_SLOW = (errors.QueryCanceled,)
 # A value that PostgreSQL cannot convert, or a JSON path with a syntax error or too many levels.
 INVALID_VALUES = (psycopg.DataError, errors.SyntaxError, errors.StatementTooComplex)
 # A JSON path names a variable. PostgreSQL notices that only when it evaluates that part of the path.

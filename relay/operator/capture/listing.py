@@ -28,7 +28,7 @@ class CaptureList:
         return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
 
 
-def about_faulty_jobs(jobs: int, *, cap: int) -> str:
+def about_faulty_jobs(jobs: int, *, cap: int | None) -> str:
     """Returns what to do about so many jobs at the destination capture-fault."""
     return (
         f"{FAULT_DESTINATION} has {counted(jobs, 'job', cap=cap)} of rows whose key or tenant is unusable, that "

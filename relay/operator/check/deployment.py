@@ -25,7 +25,7 @@ async def check_deployment(
     registry = Destinations(database)
     registered, names = await registry.registered(), settings.destination_names()
     ignored = await registry.ignored_rules(destinations)
-    status = await examine(database, Expected.by(settings))
+    status = await examine(database, Expected.by(settings), may_count=True)
     tenants = status.endpoints if settings.endpoints.is_present else None
     verdicts = [
         _registry(registered, destinations, names, status.findings),

@@ -255,7 +255,7 @@ class Destinations:
 
     async def status(self) -> Status:
         """Returns a snapshot of the outbox."""
-        return await status(self._database, len(await self.registered()))
+        return await status(self._database, len(await self.registered()), may_count=True)
 
     async def is_asleep(self) -> bool:
         """Whether replicas only visit the database."""

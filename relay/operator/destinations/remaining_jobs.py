@@ -5,7 +5,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from relay.operator.status.snapshot import Status
+from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.text.counts import counted
 
 
@@ -70,8 +70,20 @@ class Inherited(_Leftovers):
 def remaining(status: Status, names: Collection[str]) -> list[Remaining]:
     """Returns what remains of these destinations, without those that have nothing left."""
     found = [
-        Remaining(each.name, each.due + each.later + each.blocked, each.running, each.dead, status.cap)
+        Remaining(
+            each.name,
+            each.due + each.later + each.blocked,
+            each.running,
+            each.dead,
+            _cap(each, status.cap),
+        )
         for each in status.destinations
         if each.name in names
     ]
     return [each for each in found if each.waiting or each.running or each.dead]
+
+
+def _cap(each: DestinationStatus, cap: int) -> int:
+    """Returns a cap that no true number reaches."""
+    is_capped = each.cap_of("due", "later", "running", "blocked", "dead") is not None
+    return cap if is_capped else max(cap, each.unfinished + 1, each.dead + 1)

@@ -10,6 +10,7 @@ from relay.config.destinations import DestinationSettings
 from relay.model.capture import Capture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
+from relay.rules.diagnosis.backlog import Counted
 from relay.rules.diagnosis.destination_condition import LastError
 
 
@@ -62,7 +63,7 @@ class NamedJobs:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the rules of the findings read. The first five fields and the last two come from finding_outbox.sql."""
+    """What the rules of the findings read. The first four fields and the last two come from finding_outbox.sql."""
 
     now: datetime
     sampled_at: datetime | None
@@ -79,6 +80,8 @@ class Facts:
     table_problems: Sequence[str]
     #: What each replica reports about itself.
     reported: Mapping[str, Sequence[Finding]]
+    #: The jobs of each destination in a complete count; empty without one.
+    counted: Mapping[str, Counted]
     visited_at: datetime | None = None
     visit_s: float | None = None
 

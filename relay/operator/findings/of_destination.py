@@ -25,6 +25,7 @@ _SEVERAL = 3
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
 _SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
+_ONE_BY_ONE = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
 _IDLE = "none is being sent; unless a rate limit is that low, the log and /readyz of the replicas say why"
 _ASLEEP = "the database sleeps while they wait for a limit; raise that of the destination, or `database.max_awake`"
 
@@ -177,15 +178,22 @@ class _Rule:
             remedy = "end the transaction that has locked its row, or that of its entity's next job"
             return self._found("jobs_overdue", cause, remedy, self._jobs.lease_end)
         if self._is_late():
-            cause = f"jobs start late, with {counted(it.due, 'job', cap=self._status.cap)} due"
+            cause = f"jobs start late, with {counted(it.due, 'job', cap=it.cap_of('due'))} due"
             cause += f" ({why})" if (why := obstacle(it.condition)) else ""
             return self._found("jobs_overdue", cause, self._against_lateness(), self._due_since())
-        for lane in self._status.lanes:
-            if lane.destination == it.name and lane.why in {"due", "running"} and lane.age_s >= STUCK_S + self._late_s:
-                cause = f"the entity of job {lane.holder} gets jobs faster than they are delivered one by one"
-                remedy = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
-                return self._found("jobs_overdue", cause, remedy, facts.before(lane.age_s))
+        for job_id, age_s in self._moving_lanes():
+            if age_s >= STUCK_S + self._late_s:
+                cause = f"the entity of job {job_id} has more jobs than are delivered one by one in time"
+                return self._found("jobs_overdue", cause, _ONE_BY_ONE, facts.before(age_s))
         return None
+
+    def _moving_lanes(self) -> list[tuple[int, float]]:
+        """Returns a job and the lateness of lanes that advance. Only a full count is sure to have the latest."""
+        if self._it.outlook is not None and (count := self._facts.counted.get(self._it.name)):
+            is_waiting = self._it.due + self._it.running + self._it.blocked > 1
+            return [(count.queued_id, count.queued_s)] if is_waiting and count.queued_id and count.queued_s else []
+        own = [lane for lane in self._status.lanes if lane.destination == self._it.name]
+        return [(lane.holder, lane.age_s) for lane in own if lane.why in {"due", "running"}]
 
     def _against_lateness(self) -> str:
         condition = self._it.condition
@@ -200,6 +208,8 @@ class _Rule:
             )
         if condition is not None and condition.limit:
             return "raise that limit if the receiver can take more, or wait"
+        if self._it.running and self._it.outlook is not None and self._it.outlook.busy_entities:
+            return _ONE_BY_ONE
         return _ASLEEP if self._status.asleep else _SLOW if self._it.running else _IDLE
 
     def _is_late(self) -> bool:
@@ -219,11 +229,12 @@ class _Rule:
         return self._found("jobs_expired", cause, remedy)
 
     def _dead(self) -> Finding | None:
-        it, jobs, cap = self._it, self._jobs, self._status.cap
+        it, jobs = self._it, self._jobs
         if not it.dead:
             return None
-        cause = counted(it.dead, "dead letter", cap=cap)
-        cause += f", blocking {counted(it.standing_lanes, 'entity', 'entities', cap=cap)}" if it.standing_lanes else ""
+        cause = counted(it.dead, "dead letter", cap=it.cap_of("dead"))
+        if it.standing_lanes:
+            cause += f", blocking {counted(it.standing_lanes, 'entity', 'entities', cap=it.cap_of('standing_lanes'))}"
         cause += f" (job {jobs.dead_id}: {jobs.death.detail})" if jobs.death else ""
         remedy = (
             f"remove the cause and run `relay dead redrive --destination {self._name}`, or give them up with "

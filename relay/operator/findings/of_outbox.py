@@ -9,7 +9,6 @@ from relay.model.capture import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
 from relay.operator.capture.listing import about_faulty_jobs
 from relay.operator.findings.facts import Facts
-from relay.operator.findings.of_destination import STUCK_S
 from relay.operator.status.snapshot import Status
 from relay.text.counts import counted, some_of
 from relay.text.times import duration
@@ -62,7 +61,7 @@ def _reported(facts: Facts) -> Iterator[Finding]:
 
 
 def _unrouted(status: Status, facts: Facts) -> Finding:
-    jobs = counted(status.unrouted, "unrouted job", cap=status.cap)
+    jobs = counted(status.unrouted, "unrouted job", cap=0 if status.unrouted_more else None)
     cause = f"{jobs}, the first with the topic {facts.unrouted_topic}" if facts.unrouted_topic else jobs
     remedy = (
         "add the topic to a destination, and run `relay sync` and `relay route`; or give them up with "
@@ -77,7 +76,9 @@ def _captures(status: Status, facts: Facts) -> Iterator[Finding]:
     for each in status.destinations:
         if each.name == FAULT_DESTINATION and not each.registered and (jobs := each.due + each.later):
             since = facts.before(each.oldest_due_age_s or 0.0)
-            yield _split("capture_rows_unusable", "captures", about_faulty_jobs(jobs, cap=status.cap), since)
+            yield _split(
+                "capture_rows_unusable", "captures", about_faulty_jobs(jobs, cap=each.cap_of("due", "later")), since
+            )
 
 
 def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
@@ -90,9 +91,8 @@ def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
     if endpoints.outage:
         cause, _, remedy = endpoints.outage.partition("; ")
         yield finding("endpoints_failing", "endpoints", cause, remedy)
-    is_late = facts.age_s(facts.endpoints_due_since) >= STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
     is_unusable = any(each.code == "endpoints_unusable" for reported in facts.reported.values() for each in reported)
-    if is_late and status.is_served and endpoints.last_5_min is None and not (endpoints.proxy_down or is_unusable):
+    if facts.endpoints_due_since and status.is_served and not (endpoints.proxy_down or is_unusable):
         cause = "jobs of healthy endpoints are due, but no endpoint has got a request for 5 minutes"
         remedy = "start replicas whose configuration has the section endpoints; if they have it, their log says why"
         yield finding("endpoints_overdue", "endpoints", cause, remedy, facts.endpoints_due_since)

@@ -1,7 +1,8 @@
-"""Reads a database, and applies the rule of the findings. Nothing here costs more with a larger backlog."""
+"""Reads a database, and applies the rule of the findings. Only `may_count` costs more with a larger backlog."""
 
 import contextlib
 from dataclasses import replace
+from datetime import datetime
 
 from relay.database.connection.faults import PRIVILEGE_MISSING
 from relay.database.connection.pool import Database
@@ -14,15 +15,21 @@ from relay.operator.capture.listing import captures_with_faults
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, NamedJobs, Registration
-from relay.operator.status.snapshot import Status
+from relay.operator.status.backlog import Count
+from relay.operator.status.snapshot import Status, status_and_count
+from relay.rules.diagnosis.backlog import Counted
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import received
 
 
-async def examine(database: Database, expected: Expected) -> Status:
-    """Returns the status with its `findings`, and the `last_error` of each destination."""
-    status = await Destinations(database).status()
-    facts = await _facts(database, status, expected)
+async def examine(database: Database, expected: Expected, *, may_count: bool = False) -> Status:
+    """Returns the status with its `findings`, and the `last_error` of each destination.
+
+    A command `may_count` the whole backlog by itself, where the replicas have not.
+    """
+    registered = len(await Destinations(database).registered())
+    status, count = await status_and_count(database, registered, may_count=may_count)
+    facts = await _facts(database, status, count, expected)
     destinations = [replace(each, last_error=of_destination.last_error(each, facts)) for each in status.destinations]
     status = replace(status, destinations=destinations)
     found = [*of_outbox.findings(status, facts), *of_destination.findings(status, facts)]
@@ -49,18 +56,26 @@ def may_have_findings(expected: Expected) -> tuple[str, Parameters]:
     }
 
 
-async def _facts(database: Database, status: Status, expected: Expected) -> Facts:
+async def _facts(database: Database, status: Status, count: Count | None, expected: Expected) -> Facts:
     with_jobs = [each.name for each in status.destinations if each.due or each.retrying or each.running or each.dead]
+    counted = [count.of(name) if count else Counted() for name in with_jobs]
+    named = {
+        "destinations": with_jobs,
+        "failing_ids": [each.failing_id for each in counted],
+        "death_ids": [each.death_id for each in counted],
+    }
     [outbox], registry, jobs, reported = await database.transact(
         ("finding_outbox", {}),
         ("finding_registry", {}),
-        ("finding_jobs", {"destinations": with_jobs, "cap": status.cap, "running": status.vacuum_holder is None}),
+        ("finding_jobs", {**named, "cap": status.cap, "running": status.vacuum_holder is None}),
         ("replica_findings", {}),
     )
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
     wanted = {*expected.topics, *(row.name for row in registry), *(status.asleep.destinations if status.asleep else ())}
     return outbox.into(
         Facts,
+        endpoints_due_since=await _endpoints_due_since(database, status),
+        counted=count.counts if count and count.complete else {},
         expected=expected,
         registry=registered,
         unregistered=frozenset(wanted - registered.keys()),
@@ -71,6 +86,14 @@ async def _facts(database: Database, status: Status, expected: Expected) -> Fact
         table_problems=await _table_problems(database),
         reported={row.replica: received(row.findings) for row in reported},
     )
+
+
+async def _endpoints_due_since(database: Database, status: Status) -> datetime | None:
+    endpoints = status.endpoints
+    if endpoints is None or endpoints.last_5_min is not None or not endpoints.counts.pending:
+        return None
+    late_s = of_destination.STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
+    return next((row.run_at for row in await database.fetch("late_endpoint", {"late_s": late_s})), None)
 
 
 async def _aged_table(database: Database) -> Finding | None:

@@ -1,12 +1,14 @@
 """All endpoints together, for `relay status`, `relay check`, the overview and the gauges."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.model.endpoint import ALL_ENDPOINTS
+from relay.operator.status.backlog import Count
 from relay.operator.status.traffic import Traffic
+from relay.rules.diagnosis.backlog import Outlook
 from relay.rules.diagnosis.endpoint_counts import Census, outage
 from relay.text.counts import counted
 
@@ -21,7 +23,8 @@ class EndpointSummary:
     """`last_5_min` and `last_hour` have the attempts at all endpoints, null without any.
 
     `outage` is null unless so many endpoints fail at once that the cause is probably the network of the replicas.
-    `proxy_down` is null unless the proxy of the endpoints has failed its last test at a live replica.
+    `proxy_down` is null unless the proxy of the endpoints has failed its last test at a live replica. `outlook` is
+    null if no job waits, and without a full count.
     """
 
     counts: Census
@@ -29,11 +32,24 @@ class EndpointSummary:
     last_hour: Traffic | None
     outage: str | None
     proxy_down: str | None = None
+    outlook: Outlook | None = None
 
 
 def census_statement(cap: int) -> tuple[str, Parameters]:
     """Returns the statement whose row is a `Census`. Its counts of jobs stop at `cap`."""
     return "endpoint_census", {"most": MOST, "cap": cap}
+
+
+def corrected_census(census: Census, count: Count | None) -> Census:
+    """Returns the census with the jobs of a full count in place of those that are capped, unless it has fewer."""
+    if count is None:
+        return census
+    own, more = count.of(ALL_ENDPOINTS), not count.complete
+    if census.waiting_more and own.unfinished >= census.waiting:
+        census = replace(census, pending=own.due + own.later, blocked=own.blocked, waiting_more=more)
+    if census.dead_more and own.dead >= census.dead:
+        census = replace(census, dead=own.dead, dead_more=more)
+    return census
 
 
 async def summary(database: Database, traffic: Mapping[tuple[str, int], Traffic]) -> EndpointSummary:

@@ -11,13 +11,17 @@ from relay.database.statements import Parameters
 from relay.database.store import marks
 from relay.database.store.fingerprints import FINGERPRINTS, disagreements
 from relay.model.capture import FAULT_DESTINATION
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.model.fleet import Disagreement
 from relay.model.marks import Listing
-from relay.operator.status.endpoint_summary import EndpointSummary, summary
+from relay.operator.status import backlog
+from relay.operator.status.backlog import UNROUTED, Count
+from relay.operator.status.endpoint_summary import EndpointSummary, corrected_census, summary
 from relay.operator.status.sleep import Asleep, asleep, unpublished
 from relay.operator.status.traffic import Traffic, discarded, recent
 from relay.operator.status.vacuum import VacuumHolder, vacuum_holder
+from relay.rules.diagnosis.backlog import Counted, Outlook, outlook
 from relay.rules.diagnosis.destination_condition import Condition, LastError, obstacle, summarise
 from relay.rules.scans import unfinished_jobs
 from relay.text.counts import counted
@@ -30,6 +34,11 @@ COUNTED_OF_EACH = 20
 # How many lanes lanes.sql scans for all destinations together, at least one for each, and how many of them it returns.
 LANES_WALKED = 250
 LANES_SHOWN = 10
+# How many jobs a command counts by itself, and for how long. While no count has reached its cap, every caller does.
+_OWN_COUNT, _SMALL_COUNT, _OWN_COUNT_S = 1_000_000, 50_000, 5.0
+# The counts that are taken from a full count together, so that a job that has changed its state is counted once.
+_UNFINISHED = ("due", "later", "retrying", "scheduled", "running", "blocked")
+_DEAD = ("dead", "standing_lanes")
 _FAULTS = "unusable rows of captured tables; see `relay capture`"
 
 
@@ -37,9 +46,10 @@ _FAULTS = "unusable rows of captured tables; see `relay capture`"
 class DestinationStatus:
     """The state of one destination. Ages are in seconds, rates per second.
 
-    `later` jobs are `retrying` or `scheduled`. `standing_lanes` are blocked by a dead job. A count of `cap`
-    means "or more". So does any count of `blocked` if `blocked_more` is set. `condition` is what the live replicas know
-    of it, None if no replica is connected or visits. `last_5_min` and `last_hour` have the attempts of all replicas,
+    `later` jobs are `retrying` or `scheduled`. `standing_lanes` are blocked by a dead job. `capped` names the
+    numbers that mean "or more"; `blocked_more` says the same of `blocked`. `outlook` is None if no job waits or runs,
+    and without a full count. `condition` is what the live replicas know of it,
+    None if no replica is connected or visits. `last_5_min` and `last_hour` have the attempts of all replicas,
     None without any. `disagreement` is None unless live replicas have had different URLs or secrets for longer than a
     rollout. `discarded_last_hour` has the number of jobs for each rule that has discarded any.
 
@@ -69,6 +79,17 @@ class DestinationStatus:
     scheduled: int = 0
     failing_since: datetime | None = None
     last_error: LastError | None = None
+    capped: list[str] = field(default_factory=list)
+    outlook: Outlook | None = None
+
+    @property
+    def unfinished(self) -> int:
+        """The jobs that wait or run."""
+        return self.due + self.later + self.running + self.blocked
+
+    def cap_of(self, *names: str) -> int | None:
+        """The `cap` with which these numbers or their sum are printed: 0 if one means "or more", otherwise None."""
+        return 0 if any(name in self.capped for name in names) else None
 
     @property
     def remark(self) -> str | None:
@@ -108,9 +129,13 @@ class WaitingLane:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """Everything that `relay status` shows. Counts stop at `cap`.
+    """Everything that `relay status` shows.
 
-    `lanes` are those with the oldest holders, among a sample from each destination. `vacuum_holder` is None unless
+    Where the unfinished or the dead jobs reach `cap`, their numbers are from the full count at `counted_at`, like each
+    `outlook`. Without one they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind` always does.
+
+    `lanes` are those with the oldest holders, among the latest of each destination and a sample of its others.
+    `vacuum_holder` is None unless
     somebody holds back vacuum. `destinations` and `lanes` leave the endpoints out. `endpoints` has them all together,
     and is None if they are not enabled and none exists. `asleep` is None unless the database sleeps: then it has no
     `replicas`, and is served nevertheless. Only `relay.operator.findings.reading.examine` fills `findings`.
@@ -126,11 +151,21 @@ class Status:
     endpoints: EndpointSummary | None = None
     asleep: Asleep | None = None
     findings: list[Finding] = field(default_factory=list)
+    counted_at: datetime | None = None
+    unrouted_more: bool = False
 
     @property
     def is_served(self) -> bool:
         """Whether a replica is connected, or visits the database while it sleeps."""
         return bool(self.replicas or self.asleep)
+
+    @property
+    def has_large_numbers(self) -> bool:
+        """Whether a number has reached `cap`, and so may be that of `counted_at`."""
+        numbers = [self.unrouted, *(max(each.unfinished, each.dead) for each in self.destinations)]
+        if self.endpoints:
+            numbers += [self.endpoints.counts.waiting, self.endpoints.counts.dead]
+        return max(numbers) >= self.cap
 
     @property
     def has_unfinished(self) -> bool:
@@ -148,10 +183,21 @@ class Forecast:
     sentence: str
 
 
-async def status(database: Database, registered: int) -> Status:
-    """Returns the snapshot, at a cost that does not grow with the table. `registered` is the number of destinations."""
+async def status(database: Database, registered: int, *, may_count: bool = False) -> Status:
+    """Returns the snapshot; see `status_and_count`."""
+    found, _ = await status_and_count(database, registered, may_count=may_count)
+    return found
+
+
+async def status_and_count(database: Database, registered: int, *, may_count: bool) -> tuple[Status, Count | None]:
+    """Returns the snapshot, and the full count that it has used. `registered` is the number of destinations.
+
+    The cost does not grow with the table, unless the caller `may_count` and the replicas have no count that helps.
+    """
     cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
-    samples, [vacuum], setting = await database.transact(("sample", {}), ("vacuum", {}), ("endpoint_setting", {}))
+    samples, [vacuum], setting, counts = await database.transact(
+        ("sample", {}), ("vacuum", {}), ("endpoint_setting", {}), ("backlog", {})
+    )
     mark = marks.loaded(samples[0].mark) if samples else None
     listing = await marks.unfinished_since(database, mark)
     found, [(unrouted,)], replicas, visits, published, attempts, fingerprints = await database.transact(
@@ -177,22 +223,97 @@ async def status(database: Database, registered: int) -> Status:
         )
         for each in counted_destinations(found, listing, cap=cap)
     ]
-    names = [each.name for each in destinations]
-    parameters = {**lanes_to_read(names, listing, LANES_WALKED), "show": LANES_SHOWN, "cap": cap, "retired": True}
-    [lanes] = await database.transact(("lanes", parameters))
     enabled = any(row.enabled for row in setting)
     endpoints = await summary(database, traffic) if setting else None
-    return Status(
+    snapshot = Status(
         cap=cap,
         destinations=destinations,
-        lanes=[row.into(WaitingLane) for row in lanes],
+        lanes=[],
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
         vacuum_holder=vacuum_holder(vacuum, marked=mark is not None),
         endpoints_enabled=enabled,
         endpoints=endpoints if endpoints and (enabled or endpoints.counts.total) else None,
         asleep=sleep,
+        unrouted_more=unrouted >= cap,
     )
+    count = await _count_for(database, snapshot, backlog.loaded(counts), may_count=may_count, marked=mark is not None)
+    some = lanes_to_read([each.name for each in destinations], listing, LANES_WALKED, count)
+    [lanes] = await database.transact(("lanes", {**some, "show": LANES_SHOWN, "cap": cap, "retired": True}))
+    return replace(_corrected(snapshot, count), lanes=[row.into(WaitingLane) for row in lanes]), count
+
+
+async def _count_for(
+    database: Database, snapshot: Status, shared: Count | None, *, may_count: bool, marked: bool
+) -> Count | None:
+    """Returns the full count for a snapshot. While vacuum is held back, even a small backlog is slow to count."""
+    recent = shared if shared and shared.is_recent else None
+    if not _is_capped(snapshot):
+        if not snapshot.has_unfinished:
+            return None
+        if marked:
+            return recent
+        return await backlog.count_within(database, shared, most=_SMALL_COUNT, timeout_s=_OWN_COUNT_S) or recent
+    if may_count and _is_capped(_corrected(snapshot, recent)):
+        return await backlog.count_within(database, shared, most=_OWN_COUNT, timeout_s=_OWN_COUNT_S) or recent
+    return recent
+
+
+def _is_capped(snapshot: Status) -> bool:
+    """Whether a count of jobs is only a lower bound."""
+    census = snapshot.endpoints.counts if snapshot.endpoints else None
+    of_destinations = any(each.cap_of(*_UNFINISHED, *_DEAD) is not None for each in snapshot.destinations)
+    return of_destinations or snapshot.unrouted_more or bool(census and (census.waiting_more or census.dead_more))
+
+
+def _corrected(snapshot: Status, count: Count | None) -> Status:
+    if count is None:
+        return snapshot
+    unrouted, more = (
+        corrected_unrouted(snapshot.unrouted, count) if snapshot.unrouted_more else (snapshot.unrouted, False)
+    )
+    if endpoints := snapshot.endpoints:
+        census, own = corrected_census(endpoints.counts, count), count.of(ALL_ENDPOINTS)
+        is_known = count.complete and census.waiting and not census.waiting_more
+        known = outlook(own, census.waiting + own.running, is_sending=False) if is_known else None
+        endpoints = replace(endpoints, counts=census, outlook=known)
+    destinations = [corrected(each, count) for each in snapshot.destinations]
+    return replace(
+        snapshot,
+        destinations=destinations,
+        unrouted=unrouted,
+        unrouted_more=more,
+        endpoints=endpoints,
+        counted_at=count.counted_at,
+    )
+
+
+def corrected_unrouted(at_least: int, count: Count | None) -> tuple[int, bool]:
+    """Returns the number of unrouted jobs, whose count has reached its cap, and whether it still means "or more"."""
+    if count is None or (jobs := count.of(UNROUTED).unrouted) < at_least:
+        return at_least, True
+    return jobs, not count.complete
+
+
+def corrected(each: DestinationStatus, count: Count | None) -> DestinationStatus:
+    """Returns a destination with its `outlook`, and the numbers of a full count in place of those that are capped.
+
+    A count that has fewer jobs than have just been seen is out of date, and corrects nothing.
+    """
+    if count is None:
+        return each
+    own = count.of(each.name)
+    for names, is_current in ((_UNFINISHED, own.unfinished >= each.unfinished), (_DEAD, own.dead >= each.dead)):
+        if is_current and each.cap_of(*names) is not None:
+            numbers = {name: getattr(own, name) for name in names}
+            capped = {*each.capped} - {*names} if count.complete else {*each.capped, *names}
+            each = replace(each, **numbers, capped=sorted(capped), blocked_more="blocked" in capped)
+    if not (count.complete and each.unfinished and each.cap_of(*_UNFINISHED) is None):
+        return each
+    if each.unfinished == each.scheduled and own.unfinished != own.scheduled:
+        own = Counted()  # the late jobs were delivered since the count
+    is_sending = each.remark is None and each.failing_since is None
+    return replace(each, outlook=outlook(own, each.unfinished, is_sending=is_sending))
 
 
 def what_to_count(listing: Listing | None, *, cap: int, running: bool) -> Parameters:
@@ -208,32 +329,37 @@ def what_to_count(listing: Listing | None, *, cap: int, running: bool) -> Parame
 
 def counted_destinations(rows: Sequence[Row], listing: Listing | None, *, cap: int) -> list[DestinationStatus]:
     """Returns the rows of status.sql, with the counts that it left to the `listing`."""
-    found = [row.into(DestinationStatus) for row in rows]
-    if listing is None:
-        return found
-    counts = unfinished_jobs.counts(listing.jobs, cap=cap)
+    counts = unfinished_jobs.counts(listing.jobs, cap=cap) if listing else {}
 
     def filled(each: DestinationStatus) -> DestinationStatus:
+        if listing is None:
+            return each
         own = counts.get(each.name, unfinished_jobs.Counts())
         if listing.complete:
             return replace(each, **own._asdict())
         return replace(each, running=max(each.running, own.running), blocked=own.blocked, blocked_more=True)
 
-    return [filled(each) for each in found]
+    def with_capped(each: DestinationStatus, *, rate_more: bool) -> DestinationStatus:
+        capped = {name for name in (*_UNFINISHED, *_DEAD) if getattr(each, name) >= cap}
+        capped |= {name for name, more in (("blocked", each.blocked_more), ("done_per_s", rate_more)) if more}
+        return replace(each, capped=sorted(capped))
+
+    return [with_capped(filled(row.into(DestinationStatus)), rate_more=row.rate_more) for row in rows]
 
 
-def lanes_to_read(names: Sequence[str], listing: Listing | None, lanes: int) -> Parameters:
+def lanes_to_read(names: Sequence[str], listing: Listing | None, lanes: int, count: Count | None) -> Parameters:
     """Returns the parameters of lanes.sql with which these destinations share so many `lanes`."""
     walk = share(lanes, len(names))
     first_ids = None if listing is None else unfinished_jobs.followed(listing.jobs, limit=walk)
-    return {"destinations": list(names), "walk": walk, "first_ids": first_ids}
+    late_ids = [job_id for name in names for job_id in count.of(name).lane_ids] if count else []
+    return {"destinations": list(names), "walk": walk, "first_ids": first_ids, "late_ids": late_ids}
 
 
 def forecast(status: Status, destination: str, verb: Literal["pause", "resume"], *, now: bool) -> Forecast:
     """Returns what a pause or resumption of the destination would do. With `now`, replicas also end their own waits."""
     found = next((each for each in status.destinations if each.name == destination), None)
     paused_why, due = (found.paused_why, found.due) if found else (None, 0)
-    jobs, effects = counted(due, "due job", cap=status.cap), []
+    jobs, effects = counted(due, "due job", cap=found.cap_of("due") if found else None), []
     if verb == "pause":
         waits = f"{jobs} and all new jobs would wait"
         effects.append("the new pause would set its own reason and end" if paused_why else waits)

@@ -28,7 +28,8 @@ class Step:
     """A minute or an hour that began `at`. Percentiles are None without attempts.
 
     `backlog` is the largest sampled number of waiting jobs, `dead` that of dead letters. Both are 0 unless the step is
-    `sampled`. No sample is stored while no replica runs, or while nothing waits and nothing is sent.
+    `sampled`. No sample is stored while no replica runs, or while nothing waits and nothing is sent. If the step
+    is `capped`, a count was cut short, and they are lower bounds.
     """
 
     at: datetime
@@ -40,6 +41,7 @@ class Step:
     p95_s: float | None
     p99_s: float | None
     sampled: bool = True
+    capped: bool = False
 
 
 async def traffic(database: Database, period: str, destination: str | None = None) -> list[Step]:

@@ -58,11 +58,16 @@ def durations(steps: Sequence[Step]) -> Chart:
 
 
 def waiting(steps: Sequence[Step]) -> Chart:
-    """Returns a chart of the backlog and the dead letters in each step that has a sample."""
+    """Returns a chart of the backlog and the dead letters in each step that has a sample.
+
+    The lower bounds of a count that was cut short get lines of their own, so that they do not look like a change.
+    """
     top = _round_up(max((max(each.backlog, each.dead) for each in steps), default=0))
     numbers: dict[str, Callable[[Step], float | None]] = {
-        "backlog": lambda each: each.backlog if each.sampled else None,
-        "dead": lambda each: each.dead if each.sampled else None,
+        "backlog": lambda each: each.backlog if each.sampled and not each.capped else None,
+        "dead": lambda each: each.dead if each.sampled and not each.capped else None,
+        "backlog capped": lambda each: each.backlog if each.capped else None,
+        "dead capped": lambda each: each.dead if each.capped else None,
     }
     return Chart(top, lines={name: _lines(steps, value, top) for name, value in numbers.items()})
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, get_args
 
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import OF_REPLICAS, Finding, worst_first
 from relay.operator.databases import Directory
 from relay.operator.findings import of_databases
@@ -40,7 +41,10 @@ class Remark:
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The unfinished jobs of configured destinations. `capped` names the counts that mean "or more"."""
+    """The unfinished jobs of configured destinations. `capped` names the counts that mean "or more".
+
+    The oldest of them is `late_s` late. Of a sleeping database, that leaves out pauses and jobs behind a dead letter.
+    """
 
     due: int
     retrying: int
@@ -50,6 +54,7 @@ class Backlog:
     capped: list[str]
     oldest_due_age_s: float | None
     done_per_s: float
+    late_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +115,7 @@ class Everywhere:
 def summary(name: str, overview: Overview) -> DatabaseSummary:
     """Returns the summary of a database that has answered."""
     destinations = [
-        DestinationSummary(each.name, each.paused_why is not None, _backlog(each, overview.cap))
+        DestinationSummary(each.name, each.paused_why is not None, _backlog(each))
         for each in (view.status for view in overview.destinations)
     ]
     backlog = _total([each.backlog for each in destinations])
@@ -127,8 +132,9 @@ def of_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: fl
     gauges = sleeper.gauges(name)
     sample = defaultdict[str, Counter[str]](Counter, {each: Counter() for each in sleeper.configured})
     for gauge in gauges:
-        if gauge.destination:
-            sample[gauge.destination][gauge.name] += round(gauge.value)
+        if gauge.destination and gauge.destination != ALL_ENDPOINTS:
+            is_mark = gauge.name == "relay.count.capped"
+            sample[gauge.destination][f"capped {gauge.state}" if is_mark else gauge.name] += round(gauge.value)
     cap = sleeper.cap_of_each(len(sample))
     destinations = [_sampled(each, values, cap) for each, values in sorted(sample.items())]
     backlog = _total([each.backlog for each in destinations]) if gauges else None
@@ -138,9 +144,11 @@ def of_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: fl
 
 def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:
     counts = {count: values[gauge] for count, gauge in _GAUGES.items()}
-    capped = sorted(each for each, count in counts.items() if count >= cap)
+    # A replica of an earlier release marks no count.
+    capped = sorted(each for each, count in counts.items() if count == cap or values[f"capped {each}"])
     age_s = values["relay.backlog.age"] if counts["due"] else None
-    backlog = Backlog(**counts, capped=capped, oldest_due_age_s=age_s, done_per_s=0.0)
+    late_s = values["relay.backlog.lateness"] or None
+    backlog = Backlog(**counts, capped=capped, oldest_due_age_s=age_s, done_per_s=0.0, late_s=late_s)
     return DestinationSummary(name, bool(values["relay.destination.paused"]), backlog)
 
 
@@ -198,12 +206,14 @@ def everywhere(databases: Iterable[DatabaseSummary]) -> list[Everywhere]:
     ]
 
 
-def _backlog(status: DestinationStatus, cap: int) -> Backlog:
-    counts = {name: getattr(status, name) for name in _GAUGES}
-    capped = sorted(
-        name for name, count in counts.items() if count >= cap or (name == "blocked" and status.blocked_more)
+def _backlog(status: DestinationStatus) -> Backlog:
+    return Backlog(
+        **{name: getattr(status, name) for name in _GAUGES},
+        capped=[name for name in status.capped if name in {*_GAUGES, "done_per_s"}],
+        oldest_due_age_s=status.oldest_due_age_s,
+        done_per_s=status.done_per_s,
+        late_s=status.outlook.late_s if status.outlook else None,
     )
-    return Backlog(**counts, capped=capped, oldest_due_age_s=status.oldest_due_age_s, done_per_s=status.done_per_s)
 
 
 def _total(parts: Sequence[Backlog]) -> Backlog:
@@ -212,4 +222,5 @@ def _total(parts: Sequence[Backlog]) -> Backlog:
         capped=sorted({name for each in parts for name in each.capped}),
         oldest_due_age_s=max((age_s for each in parts if (age_s := each.oldest_due_age_s) is not None), default=None),
         done_per_s=sum(each.done_per_s for each in parts),
+        late_s=max((each.late_s for each in parts if each.late_s is not None), default=None),
     )

@@ -72,11 +72,14 @@ class OutboxPages(Pages):
         overview = await self._service.overview()
         steps = await self._service.traffic("1h")
         destinations = troubled_first(overview.destinations, overview.findings)
+        outlooks = {each.status.name: each.status.outlook for each in destinations}
+        outlooks[ALL_ENDPOINTS] = overview.endpoints.outlook if overview.endpoints else None
         return self._templating.page(
             session,
             "overview.html",
             overview=overview,
             destinations=destinations,
+            backlogs={name: each for name, each in outlooks.items() if each and each.is_notable},
             codes=codes_by_destination(overview.findings),
             steps=steps,
         )
@@ -94,7 +97,7 @@ class OutboxPages(Pages):
             session,
             "destination.html",
             each=found[0],
-            cap=overview.cap,
+            counted_at=overview.counted_at,
             findings=[each for each in overview.findings if each.destination == name or each.code in STOP_ALL],
             codes=codes_by_destination(overview.findings),
             period=period,

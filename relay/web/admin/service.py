@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
@@ -85,7 +86,10 @@ OFFERED = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """A snapshot of the outbox, taken by the replica `here`. A count of `cap` means "or more".
+    """A snapshot of the outbox, taken by the replica `here`.
+
+    Where the unfinished or the dead jobs reach `cap`, their numbers are from the full count at `counted_at`, like each
+    `outlook`. Without one they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind` always does.
 
     `findings` say why jobs do not arrive, the worst first.
 
@@ -103,6 +107,8 @@ class Overview:
     endpoints: EndpointSummary | None = None
     asleep: Asleep | None = None
     findings: list[Finding] = field(default_factory=list)
+    counted_at: datetime | None = None
+    unrouted_more: bool = False
 
     @property
     def is_served(self) -> bool:
@@ -170,6 +176,8 @@ class AdminService:
             status.endpoints,
             status.asleep,
             [each.in_database(self.name) for each in status.findings],
+            status.counted_at,
+            status.unrouted_more,
         )
 
     async def sampled_jobs(self) -> frozenset[int]:

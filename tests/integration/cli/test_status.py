@@ -59,17 +59,18 @@ async def test_as_json(relay: Relay, replica: str) -> None:
     assert list(by_name) == ["attic", "billing", "nobody", "search"]
     assert 90 <= by_name["billing"].pop("oldest_due_age_s") < 150
     assert 5 <= by_name["search"].pop("oldest_due_age_s") < 65
+    assert [by_name[name].pop("outlook")["jobs"] for name in ("billing", "search")] == [9, 1]
     assert by_name["billing"] == {
         "registered": True, "retired": False, "paused_why": None, "due": 3, "later": 2, "running": 1, "blocked": 3,
         "blocked_more": False, "dead": 2, "standing_lanes": 1, "done_per_s": 0.0, "condition": NORMAL,
         "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
-        "retrying": 1, "scheduled": 1, "failing_since": None, "last_error": None,
+        "retrying": 1, "scheduled": 1, "failing_since": None, "last_error": None, "capped": [],
     }  # fmt: skip
     assert by_name["search"] == {
         "registered": True, "retired": False, "paused_why": "reindexing", "due": 1, "later": 0, "running": 0,
         "blocked": 0, "blocked_more": False, "dead": 0, "standing_lanes": 0, "done_per_s": 0.5, "condition": NORMAL,
         "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
-        "retrying": 0, "scheduled": 0, "failing_since": None, "last_error": None,
+        "retrying": 0, "scheduled": 0, "failing_since": None, "last_error": None, "capped": [],
     }  # fmt: skip
     assert (by_name["attic"]["registered"], by_name["attic"]["retired"]) == (True, True)
     nobody = by_name["nobody"]
@@ -235,11 +236,11 @@ async def test_an_empty_outbox(relay: Relay) -> None:
     ]  # fmt: skip
     assert status == {
         "cap": 2_000, "destinations": [], "lanes": [], "unrouted": 0, "replicas": [], "vacuum_holder": None,
-        "endpoints_enabled": False, "endpoints": None, "asleep": None,
+        "endpoints_enabled": False, "endpoints": None, "asleep": None, "counted_at": None, "unrouted_more": False,
     }  # fmt: skip
 
 
-async def test_destinations_share_the_cap_of_the_counts(relay: Relay, connection: Connection) -> None:
+async def test_the_command_counts_beyond_the_cap_that_destinations_share(relay: Relay, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(1, 2001)"
     )
@@ -247,8 +248,8 @@ async def test_destinations_share_the_cap_of_the_counts(relay: Relay, connection
         await connection.execute("INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])", (names,))
         status = (await relay("status", "--json")).json
         [billing] = [each for each in status["destinations"] if each["name"] == "billing"]
-        assert (billing["due"], status["cap"]) == (cap, cap)
-        assert words((await relay("status")).out.splitlines(), "billing")[1] == f"{cap}+"
+        assert (billing["due"], status["cap"]) == (2_001, cap)
+        assert words((await relay("status")).out.splitlines(), "billing")[1] == "2001"
 
 
 async def test_a_capped_status_has_the_oldest_job_and_blocked_lanes(
@@ -265,13 +266,11 @@ async def test_a_capped_status_has_the_oldest_job_and_blocked_lanes(
     await insert(priority="3", created_at="now() - interval '1 h'", run_at="now() - interval '1 h'")
     await insert(entity_key="blocked", **DEAD, holds_lane="true")
     [billing] = (await relay("status", "--json")).json["destinations"]
-    assert (billing["due"], billing["dead"], billing["standing_lanes"]) == (2_000, 2_000, 1)
+    assert (billing["due"], billing["dead"], billing["standing_lanes"]) == (2_001, 2_001, 1)
     assert billing["oldest_due_age_s"] >= 3_600
 
 
-async def test_blocked_jobs_beyond_the_cap_are_shown_as_0_or_more(
-    relay: Relay, insert: Insert, connection: Connection
-) -> None:
+async def test_blocked_jobs_beyond_the_cap_are_counted(relay: Relay, insert: Insert, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
         "SELECT 'billing', 'a', 'e' || n, '{}' FROM generate_series(1, 1999) AS n"
@@ -279,17 +278,16 @@ async def test_blocked_jobs_beyond_the_cap_are_shown_as_0_or_more(
     await insert(entity_key="last")
     await insert(entity_key="last", status="'blocked'")
     [billing] = (await relay("status", "--json")).json["destinations"]
-    assert (billing["blocked"], billing["blocked_more"]) == (0, True)
-    assert "0+" in words((await relay("status")).out.splitlines(), "billing ")
+    assert (billing["blocked"], billing["blocked_more"]) == (1, False)
 
 
-async def test_with_a_thousand_destinations_each_count_reaches_20(relay: Relay, connection: Connection) -> None:
+async def test_with_a_thousand_destinations_a_count_is_true(relay: Relay, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1, 1000) AS n")
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'd77', 'a', '{}' FROM generate_series(1, 21)"
     )
     lines = (await relay("status")).out.splitlines()
-    assert words(lines, "d77 ")[1] == "20+"
+    assert words(lines, "d77 ")[1] == "21"
 
 
 async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, connection: Connection) -> None:

@@ -94,7 +94,15 @@ def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mod
             "first_pending": {"served": ["shop", "lanes"], "since_s": now_s, **NO_RANGES},
             "unfinished": {"ids": list(range(9891, 9901)), "after": last_id, "limit": 100},
             "status": {"cap": 50, "running": True, "marked": True, "complete": True},
-            "lanes": {"destinations": ["lanes"], "walk": 9, "first_ids": [], "show": 9, "cap": 9, "retired": True},
+            "lanes": {
+                "destinations": ["lanes"],
+                "walk": 9,
+                "first_ids": [],
+                "late_ids": [],
+                "show": 9,
+                "cap": 9,
+                "retired": True,
+            },
         }
         pages = {name: buffers(held_back.explain(name, each, mode, analyze=True)) for name, each in statements.items()}
     assert max(pages.values()) < EARLIER / 2, pages

@@ -198,6 +198,7 @@ async def test_jobs_beyond_a_full_mark_are_counted_and_reclaimed(
     await sweeper.reclaim()
     monkeypatch.setattr(sweep, "_EXPIRED_FOR_S", 0.0)
     await sweeper.reclaim()
+    await jobs.connection.execute("DELETE FROM outbox.backlog")
     assert [(each.name, each.due) for each in (await status(pool, 1)).destinations] == [("a", 1), ("b", 3)]
 
 
@@ -212,7 +213,10 @@ async def test_a_sample_has_no_mark_once_the_holder_has_ended(sampler: Sampler, 
 def timeless(found: Status) -> object:
     """Returns the counts and lanes of a status, without what changes with time."""
     return (
-        [replace(each, oldest_due_age_s=each.oldest_due_age_s and 1.0, done_per_s=0) for each in found.destinations],
+        [
+            replace(each, oldest_due_age_s=each.oldest_due_age_s and 1.0, done_per_s=0, outlook=None)
+            for each in found.destinations
+        ],
         [replace(each, age_s=0) for each in found.lanes],
     )
 

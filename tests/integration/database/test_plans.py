@@ -32,7 +32,8 @@ SCAN: Parameters = {
     "max_age_s": None,
 }  # fmt: skip
 MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
-LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None}
+LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None, "late_ids": [1]}
+NAMED: Parameters = {"destinations": list(DESTINATIONS), "failing_ids": [1], "death_ids": [1]}
 EARLIER: Parameters = {
     "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
 }  # fmt: skip
@@ -233,7 +234,8 @@ CASES = {
     "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
-    "finding_jobs": given("finding_jobs", {"destinations": list(DESTINATIONS), "cap": 10, "running": True}, extra=400),
+    "finding_jobs": given("finding_jobs", {**NAMED, "cap": 10, "running": True}, extra=400),
+    "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),
     "table_use": given("table_use", {"vacuumed_at": SCAN["after"]}),
@@ -390,6 +392,17 @@ def test_a_full_pass_reads_the_indexes_of_unfinished_jobs(large: Planner, mode: 
     with large.knowing(statistics):
         plan = large.explain("unfinished_ids", {"limit": 10}, mode)
     assert (indexes(plan), scanned(plan)) == (named_indexes("unfinished_ids"), set())
+
+
+@knowledge
+def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, statistics: Statistics) -> None:
+    [[pages]] = large.fetch("SELECT pg_total_relation_size('outbox.job') / 8192")
+    with large.knowing(statistics):
+        large.explain("backlog_settings", {"timeout": None}, "generic", analyze=True)
+        plan = large.explain("backlog_count", {"most": 10**7, "busy_from": 100}, "generic", analyze=True)
+    assert "job" not in scanned(plan)
+    assert "job_pkey" not in indexes(plan)
+    assert buffers(plan) <= pages
 
 
 def test_the_longest_wait_reads_few_pages(large: Planner) -> None:

@@ -13,7 +13,16 @@ from tests.support.replica import Installation
 
 ROOT = Path(__file__).parents[3]
 #: The commit of each release, and the number of its last migration.
-RELEASES = {"c051702": 9, "1bb7ded": 32, "09d82df": 42, "b1d131e": 44, "33e3bd7": 47, "28c35d39": 50, "a4dd9a32": 51}
+RELEASES = {
+    "c051702": 9,
+    "1bb7ded": 32,
+    "09d82df": 42,
+    "b1d131e": 44,
+    "33e3bd7": 47,
+    "28c35d39": 50,
+    "a4dd9a32": 51,
+    "c0f955fa": 52,
+}
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}
 

@@ -1,5 +1,9 @@
--- For each of the `destinations`, the jobs that its findings name: the one that has failed most often, its first dead
--- letter, and the earliest end of a lease. Each of the first two comes with its last error.
+-- For each of the `destinations`, the jobs that its findings name: the one that has failed most often, its newest dead
+-- letter, and the earliest end of a lease. Each of the first two comes with its last error. `dead_since` is when the first
+-- dead letter died.
+--
+-- `failing_ids` and `death_ids` have, for each destination, the choice of a full count, or null. They compete with the
+-- jobs that this statement finds, since the count may be a minute old. It looks at the dead letters at both ends.
 --
 -- The job that has failed most often is chosen among the five retries at each end of each range, and `cap` running jobs.
 -- Its backoff is the longest, so it is at the far end for most of the time. Running jobs are read only with `running`,
@@ -17,11 +21,12 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
                   WHERE a.job_id = worst.id AND a.attempt = 1
                   ORDER BY a.claim DESC
                   LIMIT 1), worst.due_since) AS failing_since,
-       dead.id AS dead_id, dead.finished_at AS dead_since, running.lease_end,
+       dead.id AS dead_id, dead.first_at AS dead_since, running.lease_end,
        f.failed_at AS failure_at, f.error_class AS failure_error_class, f.detail AS failure_detail,
        f.trace_id AS failure_trace_id,
        d.failed_at AS death_at, d.error_class AS death_error_class, d.detail AS death_detail, d.trace_id AS death_trace_id
-  FROM unnest(%(destinations)s::text[]) AS n (name)
+  FROM unnest(%(destinations)s::text[], %(failing_ids)s::bigint[], %(death_ids)s::bigint[])
+       AS n (name, failing_id, death_id)
  CROSS JOIN LATERAL (
        SELECT min(c.locked_until) AS lease_end, array_agg(c.id) FILTER (WHERE c.attempts > 1) AS retries
          FROM (SELECT j.id, j.attempts, j.locked_until
@@ -52,14 +57,30 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
                  FROM unnest(running.retries) AS i (id)
                 CROSS JOIN LATERAL (
                       SELECT k.id, k.attempts - 1, k.scheduled_at, k.created_at FROM outbox.job k WHERE k.id = i.id LIMIT 1
-                      ) r) c
+                      ) r
+                UNION ALL
+               SELECT k.id, k.attempts, k.scheduled_at, k.created_at
+                 FROM outbox.job k
+                WHERE k.id = n.failing_id AND (k.status = 'pending' AND k.attempts > 0) IS TRUE) c
         ORDER BY c.attempts DESC, c.id
         LIMIT 1) worst ON true
   LEFT JOIN LATERAL (
-       SELECT j.id, j.finished_at
-         FROM outbox.job j
-        WHERE j.status = 'dead' AND (j.destination, j.id) > (n.name, 0) AND j.destination <= n.name
-        ORDER BY j.destination, j.id
+       SELECT c.id, min(c.finished_at) OVER () AS first_at
+         FROM ((SELECT j.id, j.finished_at
+                  FROM outbox.job j
+                 WHERE j.status = 'dead' AND (j.destination, j.id) > (n.name, 0) AND j.destination <= n.name
+                 ORDER BY j.destination, j.id
+                 LIMIT 1)
+                UNION ALL
+               (SELECT j.id, j.finished_at
+                  FROM outbox.job j
+                 WHERE j.status = 'dead' AND (j.destination, j.id) <= (n.name, 9223372036854775807)
+                   AND j.destination >= n.name
+                 ORDER BY j.destination DESC, j.id DESC
+                 LIMIT 1)
+                UNION ALL
+               SELECT j.id, j.finished_at FROM outbox.job j WHERE j.id = n.death_id AND (j.status = 'dead') IS TRUE) c
+        ORDER BY c.finished_at DESC, c.id
         LIMIT 1) dead ON true
   LEFT JOIN LATERAL (SELECT a.* FROM outbox.attempt a WHERE a.job_id = worst.id ORDER BY a.claim DESC LIMIT 1) f ON true
   LEFT JOIN LATERAL (SELECT a.* FROM outbox.attempt a WHERE a.job_id = dead.id ORDER BY a.claim DESC LIMIT 1) d ON true

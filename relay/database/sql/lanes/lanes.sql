@@ -1,9 +1,10 @@
 -- The lanes that have waited longest: the holder, why it does not finish, and the number of jobs behind it.
 --
 -- Walks from lane to lane in job_lane, at most `walk` lanes of each destination, so that no destination hides another.
--- Dead holders are looked up separately, since they need a person. Lanes with a dead holder or with jobs behind the
--- holder remain, and the oldest `show` of them are returned, or all if that is null. Jobs behind a holder are counted up to
--- `cap`. Only with `retired`, that is a reason of its own.
+-- Dead holders are looked up separately, since they need a person. The lanes of the jobs in `late_ids` are added, which
+-- a full count has found to be the latest. Lanes with a dead holder or with jobs behind the holder remain, and `show` of
+-- them are returned, or all if that is null. Dead holders and the others take turns for these places, and so do the
+-- destinations. Jobs behind a holder are counted up to `cap`. Only with `retired`, that is a reason of its own.
 --
 -- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark gives the id of each lane's
 -- first job in `first_ids`, which replaces the walk.
@@ -50,6 +51,19 @@ lane AS MATERIALIZED (
                     LIMIT 1
                    ) g
              UNION ALL
+            SELECT l.destination, l.entity_key, h.id
+              FROM unnest(%(late_ids)s::bigint[]) AS i (id)
+             CROSS JOIN LATERAL (SELECT j.destination, j.entity_key FROM outbox.job j WHERE j.id = i.id LIMIT 1) l
+             CROSS JOIN LATERAL (
+                   SELECT j.id
+                     FROM outbox.job j
+                    WHERE j.holds_lane AND j.entity_key IS NOT NULL
+                      AND (j.destination, j.entity_key, j.id) > (l.destination, l.entity_key, 0)
+                      AND j.destination = l.destination AND j.entity_key <= l.entity_key
+                    ORDER BY j.destination, j.entity_key, j.id
+                    LIMIT 1
+                   ) h
+             UNION ALL
             SELECT d.destination, d.entity_key, d.id
               FROM unnest(%(destinations)s::text[]) AS p (destination)
              CROSS JOIN LATERAL (
@@ -61,9 +75,10 @@ lane AS MATERIALIZED (
                    ) d) f
      ORDER BY f.destination, f.entity_key, f.id
 ),
-waiting AS MATERIALIZED (
+candidate AS MATERIALIZED (
     -- LIMIT keeps each look-up at one index step per lane, whatever the planner estimates.
-    SELECT s.destination, s.entity_key, h.*
+    SELECT s.destination, s.entity_key, h.*,
+           row_number() OVER (PARTITION BY s.destination, h.status = 'dead' ORDER BY h.since) AS place
       FROM lane s
      CROSS JOIN LATERAL (
            SELECT coalesce((SELECT r.id
@@ -83,7 +98,11 @@ waiting AS MATERIALIZED (
             LIMIT 1
            ) h
      WHERE h.status = 'dead' OR l.followed
-     ORDER BY h.since
+),
+waiting AS MATERIALIZED (
+    SELECT c.*
+      FROM candidate c
+     ORDER BY row_number() OVER (PARTITION BY c.status = 'dead' ORDER BY c.place, c.since), c.since
      LIMIT %(show)s
 )
 SELECT w.destination, w.entity_key, w.id AS holder,

@@ -40,6 +40,8 @@ BEGIN
         outbox.capture_any_example
        TO outbox_producer;
     GRANT SELECT ON outbox.snapshot TO outbox_relay, outbox_reader;
+    GRANT SELECT, INSERT, UPDATE ON outbox.backlog TO outbox_relay;
+    GRANT SELECT ON outbox.backlog TO outbox_reader;
     GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
     GRANT EXECUTE ON FUNCTION outbox.check_job, outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 

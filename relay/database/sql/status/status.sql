@@ -6,6 +6,7 @@
 -- Every count stops at `cap`, so that the cost does not grow with the table; a count of `cap` means "or more". Blocked
 -- jobs have no index of their own. They are counted among the first `cap` jobs with `holds_lane`, and `blocked_more`
 -- says that there are others. The rate covers the newest 2,000 finished jobs of all destinations, at most one minute.
+-- If those finished within a second, it is a lower bound, and `rate_more` is set.
 --
 -- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
 -- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
@@ -59,7 +60,8 @@ SELECT n.name, d.name IS NOT NULL AS registered, d.retired_at IS NOT NULL AS ret
        least(%(cap)s, later.retrying + later.scheduled) AS later, later.retrying, later.scheduled, d.failing_since,
        running.jobs AS running, lanes.blocked AS blocked, lanes.more AS blocked_more,
        dead.jobs AS dead, blocking.jobs AS standing_lanes,
-       coalesce(f.jobs / greatest(1.0, extract(epoch FROM f.span)), 0)::float8 AS done_per_s
+       coalesce(f.jobs / greatest(1.0, extract(epoch FROM f.span)), 0)::float8 AS done_per_s,
+       (SELECT min(k.span) < interval '1 s' FROM finished k) IS TRUE AS rate_more
   FROM (SELECT r.name FROM outbox.destination r
          UNION ALL
         (SELECT s.name FROM step s

@@ -12,6 +12,7 @@ SELECT s.at, coalesce(sum(t.delivered), 0)::integer AS delivered, coalesce(sum(t
              sum(t.durations[6]), sum(t.durations[7]), sum(t.durations[8]), sum(t.durations[9]), sum(t.durations[10]),
              sum(t.durations[11]), sum(t.durations[12]), sum(t.durations[13]), sum(t.durations[14])]::integer[]
        AS durations,
+       bool_or(t.capped) IS TRUE AS capped,
        (sum(t.backlog + t.dead) > 0
         OR (count(t.at) > 0 AND s.at <= (SELECT max(l.taken_at) FROM outbox.sample l))) IS TRUE AS sampled
   FROM generate_series(date_trunc(%(step)s, now(), 'UTC') - (%(steps)s - 1) * ('1 ' || %(step)s)::interval,

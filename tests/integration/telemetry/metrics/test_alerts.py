@@ -172,6 +172,7 @@ def test_every_alert_is_tested_here() -> None:
         "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
         "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable", "RelayEndpointsFailing",
         "RelayDatabaseUnread", "RelayDatabaseListFaulty", "RelayDatabaseLeftUnfinished", "RelayProxyDown",
+        "RelayBacklogLate",
     }  # fmt: skip
 
 
@@ -445,13 +446,20 @@ async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: Cour
     assert await finds(tmp_path, troubled.series(lambda _: True), nothing) == ""
 
 
+@pytest.mark.parametrize(("due_s", "alert"), [(0, "RelayBacklogLate"), (3_600, "RelayBacklogOld")])
+async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, alert: str) -> None:
+    ages_s = {"relay_backlog_lateness_seconds": 3_600, "relay_backlog_age_seconds": due_s}
+    series = [_series(name, {"destination": "shop", **RELAY}, f"{age_s}x{MINUTES}") for name, age_s in ages_s.items()]
+    assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
+
+
 @pytest.mark.usefixtures("replica")
 async def test_unrouted_jobs_beyond_the_cap_keep_the_alert_firing(
     tmp_path: Path, web: Web, connection: Connection
 ) -> None:
     first, since_s = await web.scrape(), time.monotonic()
     await insert(connection, None, 5_001)
-    seen = await course(web, lambda s: s.series.get(("relay_jobs_unrouted", frozenset())) == 5_000, first, since_s)
+    seen = await course(web, lambda s: s.series.get(("relay_jobs_unrouted", frozenset())) == 5_001, first, since_s)
     assert await firing(tmp_path, seen.series(lambda _: False), {"RelayUnroutedGrowing"}) == ""
 
 

@@ -65,7 +65,10 @@ async def test_each_database_has_its_own_values_and_one_that_is_never_served_its
     assert scrape.value("relay_slots_limit", destination="shop") == 64
     assert scrape.value(LOOKED, database="away") == math.inf
     assert PASSWORD not in scrape.text
-    assert {name_of(each) for each in INSTRUMENTS} - scrape.names - {"relay_vacuum_holder"} == OF_SLEEP
+    assert {name_of(each) for each in INSTRUMENTS} - scrape.names - {
+        "relay_vacuum_holder",
+        "relay_count_capped",
+    } == OF_SLEEP
     check = ["promtool", "check", "metrics"]
     done = await asyncio.to_thread(subprocess.run, check, input=scrape.text.encode(), capture_output=True, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")

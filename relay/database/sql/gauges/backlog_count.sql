@@ -1,0 +1,85 @@
+-- Counts all unfinished jobs and dead letters: one row for each destination, and each reason for which its lanes wait.
+-- All endpoints count as `ep.*`, and unrouted jobs as ''. Of the unregistered destinations only the first 200 by name
+-- are returned, which include those of status.sql. It stops after `most` jobs; `jobs_read` tells how many it has read.
+--
+-- `why` is `dead`, `backoff` or `scheduled` if the lane's first job is in that state and others wait behind it.
+-- Otherwise it is `moving`, as for jobs without a lane. `held_s` is the age of the oldest such first job. `queues` are
+-- the lanes with several jobs, of which so many wait `behind` the first.
+--
+-- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. `late_id` is the
+-- last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are at least half
+-- as long as the `longest`, and have at least `busy_from` jobs. `failing` and `death` are pairs that end with the id of
+-- the retry with the most attempts, and of the newest dead letter.
+--
+-- Runs after backlog_settings.sql. The cost grows with the backlog, and with the dead entries of these indexes.
+--
+-- locks   none.
+-- index   job_due, job_running, job_lane, job_dead and job_unrouted as one bitmap, so that each page of the table is read
+--         once and in order; operation_job.
+-- order   none.
+WITH lane AS (
+    SELECT j.destination, j.entity_key IS NOT NULL AS is_lane, count(*) AS jobs,
+           count(*) FILTER (WHERE j.state = 'due') AS due,
+           count(*) FILTER (WHERE j.state = 'backoff') AS retrying,
+           count(*) FILTER (WHERE j.state = 'scheduled') AS scheduled,
+           count(*) FILTER (WHERE j.state = 'running') AS running,
+           count(*) FILTER (WHERE j.state = 'blocked') AS blocked,
+           count(*) FILTER (WHERE j.state = 'dead') AS dead,
+           CASE WHEN j.entity_key IS NULL OR count(*) = 1 THEN 'moving'
+                WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'dead') THEN 'dead'
+                WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'backoff') THEN 'backoff'
+                WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'scheduled') THEN 'scheduled'
+                ELSE 'moving' END AS why,
+           min(j.since) FILTER (WHERE j.state IN ('dead', 'backoff', 'scheduled')) AS held_since,
+           min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached) AS late_since,
+           max(j.id) AS last_id,
+           max(ARRAY[j.attempts, j.id]) FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
+           max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death
+      FROM (SELECT k.id, k.attempts, k.finished_at, coalesce(k.destination, '') COLLATE "C" AS destination,
+                   CASE WHEN k.holds_lane AND k.destination IS NOT NULL THEN k.entity_key END COLLATE "C" AS entity_key,
+                   CASE WHEN k.status <> 'pending' THEN k.status
+                        WHEN k.run_at <= now() THEN 'due'
+                        WHEN k.attempts > 0 THEN 'backoff'
+                        ELSE 'scheduled' END COLLATE "C" AS state,
+                   coalesce(k.scheduled_at, k.created_at) AS since,
+                   (k.scheduled_at > now() AND k.run_at > now()) IS NOT TRUE AS is_reached,
+                   CASE WHEN k.revived AND k.status <> 'dead'
+                        THEN (SELECT max(o.at) FROM outbox.operation o WHERE o.job_id = k.id AND o.verb = 'redrive')
+                   END AS redriven_at
+              FROM outbox.job k
+             WHERE k.status = 'pending' OR k.status = 'running' OR k.status = 'dead' OR k.status = 'unrouted'
+                OR (k.holds_lane AND k.entity_key IS NOT NULL)
+             LIMIT %(most)s) j
+     GROUP BY j.destination, j.entity_key
+),
+counted AS (
+    SELECT CASE WHEN starts_with(l.destination, 'ep.') THEN 'ep.*' ELSE l.destination END COLLATE "default" AS name,
+           l.why, sum(l.jobs)::bigint AS jobs, sum(l.due)::bigint AS due, sum(l.retrying)::bigint AS retrying,
+           sum(l.scheduled)::bigint AS scheduled, sum(l.running)::bigint AS running, sum(l.blocked)::bigint AS blocked,
+           sum(l.dead)::bigint AS dead, count(*) FILTER (WHERE l.is_lane AND l.dead > 0) AS standing_lanes,
+           count(*) FILTER (WHERE l.is_lane AND l.jobs > 1) AS queues,
+           coalesce(sum(l.jobs - 1) FILTER (WHERE l.is_lane), 0)::bigint AS behind,
+           min(l.held_since) AS held_since, min(l.late_since) AS late_since,
+           min(l.late_since) FILTER (WHERE l.is_lane AND l.jobs > 1) AS queued_since,
+           min(ARRAY[date_part('epoch', l.late_since)::bigint, l.last_id])
+           FILTER (WHERE l.is_lane AND l.jobs > 1 AND l.late_since IS NOT NULL) AS late,
+           coalesce(max(l.jobs) FILTER (WHERE l.is_lane), 0) AS longest,
+           array_agg(l.jobs) FILTER (WHERE l.is_lane AND l.jobs >= %(busy_from)s) AS lengths,
+           max(l.failing) AS failing, max(l.death) AS death
+      FROM lane l
+     GROUP BY 1, 2
+),
+placed AS (
+    SELECT c.*, sum(c.jobs) OVER ()::bigint AS jobs_read, k.is_known,
+           dense_rank() OVER (PARTITION BY k.is_known ORDER BY c.name) AS place
+      FROM counted c
+     CROSS JOIN LATERAL (
+           SELECT c.name IN ('', 'ep.*') OR c.name IN (SELECT d.name FROM outbox.destination d) AS is_known) k
+)
+SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.blocked, p.dead, p.standing_lanes, p.queues,
+       p.behind, greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
+       extract(epoch FROM now() - p.late_since)::float8 AS late_s,
+       extract(epoch FROM now() - p.queued_since)::float8 AS queued_s, p.late[2] AS late_id, p.longest,
+       ARRAY(SELECT n FROM unnest(p.lengths) AS n WHERE 2 * n >= p.longest) AS busy, p.failing, p.death, p.jobs_read
+  FROM placed p
+ WHERE p.is_known OR p.place <= 200

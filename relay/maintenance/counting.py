@@ -1,0 +1,31 @@
+"""Counts the whole backlog: one replica does it for all, in at most 2 % of the time."""
+
+import time
+
+from relay.database.connection.faults import TOO_SLOW
+from relay.database.connection.pool import Database
+from relay.operator.status import backlog
+from relay.operator.status.backlog import Count
+
+
+async def current_count(database: Database, *, every_s: float) -> Count | None:
+    """Returns the shared count, or None if there is no recent one.
+
+    Replaces it first if it is `every_s` old, its duration allows that, and no other replica is counting. The duration
+    is stored with it, so the limit holds for all replicas together and after a restart.
+    """
+    began_s = time.monotonic()
+    try:
+        async with database.transaction() as transaction:
+            [(locked,)] = await transaction.fetch("backlog_lock", {})
+            last = backlog.loaded(await transaction.fetch("backlog", {}))
+            if locked and (last is None or not 0 <= last.age_s < max(every_s, last.period_s)):
+                last = await backlog.take(transaction, last, most=backlog.MOST)
+                await transaction.fetch("backlog_write", backlog.stored(last))
+            return last if last and last.is_recent else None
+    except TOO_SLOW:
+        # A count without a result has used its time too.
+        [(now,)] = await database.fetch("now", {})
+        failed = Count(now, 0.0, time.monotonic() - began_s, complete=False, counts={})
+        await database.fetch("backlog_write", backlog.stored(failed))
+        return None

@@ -1,0 +1,133 @@
+"""The full count of unfinished jobs and dead letters: takes one, and stores and reads the one that replicas share."""
+
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, fields, replace
+from datetime import datetime
+
+from relay.database.connection.faults import TOO_SLOW
+from relay.database.connection.pool import Database, Transaction
+from relay.database.row import Row
+from relay.database.statements import Parameters
+from relay.database.store.rows import as_jsonb
+from relay.rules.diagnosis.backlog import BUSY_FROM, Counted, Held, Point, baseline, few, remembered
+
+#: Where a count stops: twice the largest backlog that it is meant for, which leaves room for dead letters.
+MOST = 10_000_000
+#: The name under which a count has the unrouted jobs.
+UNROUTED = ""
+# From one count to the next, this many times its duration passes. So counting takes 2 % of the time.
+_PERIOD_FACTOR = 50
+# An idle replica samples about once a minute.
+_RECENT_S = 90.0
+_SUMMED = ("due", "retrying", "scheduled", "running", "blocked", "dead", "standing_lanes")
+_FIELDS = frozenset(each.name for each in fields(Counted))
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds."""
+
+    counted_at: datetime
+    age_s: float
+    took_s: float
+    complete: bool
+    counts: Mapping[str, Counted]
+    earlier: Sequence[Point] = ()
+
+    @property
+    def period_s(self) -> float:
+        """The least age at which a replica may replace it."""
+        return _PERIOD_FACTOR * self.took_s
+
+    @property
+    def is_recent(self) -> bool:
+        """Whether replicas that count as often as they may would not have replaced it long ago."""
+        return 0 <= self.age_s <= _RECENT_S + self.period_s
+
+    def of(self, name: str) -> Counted:
+        """Returns the jobs of a destination."""
+        return self.counts.get(name) or Counted()
+
+
+def loaded(rows: Sequence[Row]) -> Count | None:
+    """Converts the result of backlog.sql. Another version may have written keys that this one does not know."""
+    if not rows:
+        return None
+    [row] = rows
+    counts = {name: Counted(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in row.counts.items()}
+    return row.into(Count, counts=counts, earlier=[Point(*each) for each in row.earlier])
+
+
+def stored(count: Count) -> Parameters:
+    """Returns the parameters of backlog_write.sql."""
+    counts = as_jsonb({name: asdict(each) for name, each in count.counts.items()})
+    return {"took_s": count.took_s, "complete": count.complete, "counts": counts, "earlier": as_jsonb(count.earlier)}
+
+
+async def count_within(database: Database, last: Count | None, *, most: int, timeout_s: float) -> Count | None:
+    """Counts without storing the result. Returns None if that takes too long."""
+    try:
+        async with database.transaction() as transaction:
+            return await take(transaction, last, most=most, timeout_s=timeout_s)
+    except TOO_SLOW:
+        return None
+
+
+async def take(transaction: Transaction, last: Count | None, *, most: int, timeout_s: float | None = None) -> Count:
+    """Counts at most `most` jobs, and compares them with the `last` count. It changes the transaction's settings."""
+    [settings] = await transaction.fetch("backlog_settings", {"timeout": timeout_s and f"{round(1000 * timeout_s)}ms"})
+    began_s = time.monotonic()
+    rows = await transaction.fetch("backlog_count", {"most": most, "busy_from": BUSY_FROM})
+    took_s, now_s = time.monotonic() - began_s, settings.now.timestamp()
+    by_name = defaultdict[str, list[Row]](list)
+    for row in rows:
+        by_name[row.name].append(row)
+    counts = {name: _counted(own) for name, own in by_name.items()}
+    if rows and rows[0].jobs_read >= most:
+        return Count(settings.now, 0.0, took_s, complete=False, counts=counts)
+    points = last.earlier if last and last.is_recent else ()
+    if since := baseline(points, now_s):
+        counts = {name: _compared(each, since.sizes.get(name), now_s - since.at_s) for name, each in counts.items()}
+    sizes = {name: (each.sendable, each.longest) for name, each in counts.items() if each.sendable}
+    earlier = remembered(points, Point(now_s, sizes))
+    return Count(settings.now, 0.0, took_s, complete=True, counts=counts, earlier=earlier)
+
+
+def _counted(rows: Sequence[Row]) -> Counted:
+    """Adds up the rows of one destination."""
+    if rows[0].name == UNROUTED:
+        return Counted(unrouted=sum(row.jobs for row in rows))
+    sendable = [row for row in rows if row.why in {"moving", "backoff"}]
+    moving = next((row for row in rows if row.why == "moving"), None)
+    longest = max((row.longest for row in sendable), default=0)
+    return Counted(
+        **{name: sum(getattr(row, name) for row in rows) for name in _SUMMED},
+        sendable=sum(row.jobs - row.dead - row.scheduled for row in sendable),
+        late_s=_latest(rows),
+        overdue_s=_latest(sendable),
+        queued_s=moving.queued_s if moving else None,
+        queued_id=moving.late_id if moving else None,
+        longest=longest,
+        busy=few([length for row in sendable for length in row.busy if 2 * length >= longest]),
+        held={row.why: _held(row) for row in rows if row.queues},
+        lane_ids=[row.late_id for row in rows if row.late_id is not None],
+        failing_id=max((row.failing for row in rows if row.failing), default=[None])[-1],
+        death_id=max((row.death for row in rows if row.death), default=[None])[-1],
+    )
+
+
+def _latest(rows: Sequence[Row]) -> float | None:
+    return max((max(0.0, row.late_s) for row in rows if row.late_s is not None), default=None)
+
+
+def _held(row: Row) -> Held:
+    return Held(row.queues, row.behind, max(0.0, row.queued_s or 0.0) if row.why == "moving" else row.held_s)
+
+
+def _compared(now: Counted, then: Sequence[int] | None, passed_s: float) -> Counted:
+    sendable, longest = then or (0, 0)
+    return replace(
+        now, change_per_s=(now.sendable - sendable) / passed_s, longest_change_per_s=(now.longest - longest) / passed_s
+    )

@@ -1,0 +1,154 @@
+"""What a full count says about a destination's backlog: how late it is, how it changes, and when it will be gone."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from relay.text.counts import counted
+from relay.text.times import duration
+
+#: An entity with fewer waiting jobs does not count as busy.
+BUSY_FROM = 100
+# More busy entities than these keep enough requests in flight for another limit to decide.
+_FEW = 16
+# The change is measured over about this time, and at least over the second.
+_WINDOW_S, _SHORTEST_S = 60.0, 2.0
+# A backlog that is less late is the usual work in progress.
+_NOTABLE_S = 60.0
+
+
+class Held(NamedTuple):
+    """The lanes that wait for one reason, the jobs behind their first ones, and the age of the oldest first one."""
+
+    lanes: int
+    behind: int
+    age_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Counted:
+    """The jobs of one destination in a full count; see backlog_count.sql.
+
+    `sendable` and `overdue_s` leave out scheduled jobs, and those behind such a job or a dead letter. `queued_s` and
+    `queued_id` are about the latest lane that moves and has several jobs. `busy` has the lengths of the busy lanes if
+    they are few. `held` has the fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each.
+    """
+
+    due: int = 0
+    retrying: int = 0
+    scheduled: int = 0
+    running: int = 0
+    blocked: int = 0
+    dead: int = 0
+    standing_lanes: int = 0
+    unrouted: int = 0
+    sendable: int = 0
+    late_s: float | None = None
+    overdue_s: float | None = None
+    queued_s: float | None = None
+    queued_id: int | None = None
+    longest: int = 0
+    busy: Sequence[int] = ()
+    held: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    lane_ids: Sequence[int] = ()
+    failing_id: int | None = None
+    death_id: int | None = None
+    change_per_s: float | None = None
+    longest_change_per_s: float | None = None
+
+    @property
+    def later(self) -> int:
+        """The jobs that wait for a retry or for their time."""
+        return self.retrying + self.scheduled
+
+    @property
+    def unfinished(self) -> int:
+        """The jobs that wait or run."""
+        return self.due + self.later + self.running + self.blocked
+
+
+class Point(NamedTuple):
+    """An earlier count: its time in seconds since the epoch, and `sendable` and `longest` of each destination."""
+
+    at_s: float
+    sizes: Mapping[str, Sequence[int]]
+
+
+@dataclass(frozen=True, slots=True)
+class Outlook:
+    """The `jobs` that wait or run, and what will become of them. Times are in seconds.
+
+    The oldest is `late_s` late: since it could first be sent, or since a person last sent it again. The other fields
+    leave out scheduled jobs, and the jobs behind those or behind a dead letter. `overdue_s` is the lateness of the
+    rest, and `change_per_s` how their number has changed in about the last minute; null before a second count.
+    `ends_in_s` is null unless it shrinks. If `busy_entities` is not 0, so many entities decide that time, since each
+    gets one request at a time.
+    """
+
+    jobs: int
+    late_s: float | None
+    overdue_s: float | None
+    change_per_s: float | None
+    ends_in_s: float | None
+    busy_entities: int
+
+    @property
+    def is_notable(self) -> bool:
+        """Whether it is more than the usual work in progress."""
+        return (self.late_s or 0.0) >= _NOTABLE_S
+
+    @property
+    def trend(self) -> str:
+        """How the backlog changes, and when it will be gone."""
+        if self.overdue_s is None:
+            return "waits behind dead letters or scheduled jobs"
+        if self.change_per_s is None:
+            return "no earlier count to compare with"
+        if not self.change_per_s:
+            return "does not shrink"
+        per_s = abs(self.change_per_s)
+        rate = f"{per_s:,.0f}/s" if per_s >= 10 else f"{60 * per_s:,.0f}/min"
+        if self.change_per_s > 0:
+            return f"grows by {rate}"
+        return f"shrinks by {rate}" + (f", gone in about {duration(self.ends_in_s)}" if self.ends_in_s else "")
+
+    @property
+    def sentence(self) -> str:
+        """The trend, and the entities that decide it."""
+        if not self.busy_entities:
+            return self.trend
+        entities = counted(self.busy_entities, "busy entity", "busy entities")
+        return f"{self.trend}; the end depends on {entities}, so more replicas would not help"
+
+
+def few(lengths: Sequence[int]) -> Sequence[int]:
+    """Returns the lengths of the busy lanes, or nothing if there are too many to decide the end."""
+    return lengths if len(lengths) <= _FEW else ()
+
+
+def baseline(points: Sequence[Point], now_s: float) -> Point | None:
+    """Returns the point from which the change is measured: the oldest in the window, or else the newest before it."""
+    usable = [each for each in points if now_s - each.at_s >= _SHORTEST_S]
+    return next((each for each in usable if now_s - each.at_s <= _WINDOW_S), usable[-1] if usable else None)
+
+
+def remembered(points: Sequence[Point], new: Point) -> list[Point]:
+    """Returns the points that a later count can need, oldest first."""
+    kept = [each for each in points if 0 <= new.at_s - each.at_s <= _WINDOW_S]
+    return kept if kept and new.at_s - kept[-1].at_s < _SHORTEST_S else [*kept, new]
+
+
+def outlook(count: Counted, jobs: int, *, is_sending: bool) -> Outlook:
+    """Returns the outlook of a destination. Unless it `is_sending`, something other than its entities holds it up."""
+    together_s = _gone_in_s(count.sendable, count.change_per_s)
+    alone_s = _gone_in_s(count.longest, count.longest_change_per_s) if count.busy else None
+    ends_in_s = together_s
+    decide = 2 * sum(count.busy) > count.sendable
+    if together_s is not None and alone_s is not None:
+        ends_in_s, decide = max(together_s, alone_s), decide or alone_s > together_s
+    busy = len(count.busy) if decide and is_sending else 0
+    return Outlook(jobs, count.late_s, count.overdue_s, count.change_per_s, ends_in_s, busy)
+
+
+def _gone_in_s(jobs: int, change_per_s: float | None) -> float | None:
+    return jobs / -change_per_s if change_per_s is not None and change_per_s < 0 else None

@@ -1,0 +1,53 @@
+"""The trend and the end of a backlog follow from two counts."""
+
+from dataclasses import replace
+
+import pytest
+
+from relay.rules.diagnosis.backlog import Counted, Point, baseline, few, outlook, remembered
+
+DRAINS = Counted(due=60_000, sendable=60_000, late_s=3_600.0, overdue_s=3_600.0, longest=3, change_per_s=-100.0)
+BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=-1.0)
+
+
+@pytest.mark.parametrize(
+    ("count", "sentence"),
+    [
+        (DRAINS, "shrinks by 100/s, gone in about 10 min"),
+        (replace(DRAINS, change_per_s=0.5), "grows by 30/min"),
+        (replace(DRAINS, change_per_s=0.0), "does not shrink"),
+        (replace(DRAINS, change_per_s=None), "no earlier count to compare with"),
+        (replace(DRAINS, overdue_s=None), "waits behind dead letters or scheduled jobs"),
+        (replace(BUSY, longest_change_per_s=-10.0), "shrinks by 100/s, gone in about 10 min"),
+        (
+            BUSY,
+            (
+                "shrinks by 100/s, gone in about 20 min; the end depends on 2 busy entities, so more replicas would "
+                "not help"
+            ),
+        ),
+    ],
+)
+def test_the_outlook_says_how_the_backlog_changes(count: Counted, sentence: str) -> None:
+    assert outlook(count, 60_000, is_sending=True).sentence == sentence
+
+
+def test_entities_do_not_decide_the_end_of_a_destination_that_is_held_back() -> None:
+    assert outlook(BUSY, 60_000, is_sending=False).busy_entities == 0
+
+
+def test_many_busy_entities_are_not_a_few() -> None:
+    assert (len(few([500] * 5)), len(few([500] * 64))) == (5, 0)
+
+
+@pytest.mark.parametrize(("now_s", "since_s"), [(101, 50), (125, 100), (300, 100), (51, None)])
+def test_the_change_is_measured_over_about_a_minute(now_s: float, since_s: float | None) -> None:
+    found = baseline([Point(50, {}), Point(100, {})], now_s)
+    assert (found and found.at_s) == since_s
+
+
+def test_frequent_counts_keep_few_points() -> None:
+    points: list[Point] = []
+    for tenths in range(3_000):
+        points = remembered(points, Point(tenths / 10, {}))
+    assert 25 <= len(points) <= 31
