@@ -1,7 +1,8 @@
 """The commands for jobs in any status."""
 
+import asyncio
 import functools
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import click
@@ -23,16 +24,19 @@ from relay.cli.options import (
     not_blank,
     tenant_option,
 )
-from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.progress import ProgressDisplay
+from relay.cli.runner import actor, async_command, load_settings, open_database, stop_on_signal
 from relay.cli.voice import SUBJECT
 from relay.config import Settings
+from relay.errors import StoppedError
 from relay.model.discard import ALL_REASONS
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.bulk.retries import Retries
 from relay.operator.destinations.registry import Destinations
-from relay.operator.jobs.listing import SORTS, STATUS_FILTERS, JobPage, ListedJob, list_jobs, parse_cursor
+from relay.operator.jobs.listing import SORTS, STATUS_FILTERS, JobPage, ListedJob, parse_cursor
+from relay.operator.jobs.search import search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import REACH, Jobs, with_request
 from relay.text.counts import counted
@@ -99,12 +103,10 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     """List jobs in any status, the newest first.
 
     With --status, jobs come in the order of its index: pending ones as they are claimed, others by destination, entity
-    and id. One call examines at most 10,000 jobs (2,500 with --error), twice as many with a time range, and 1,000
-    payloads of those that match all other filters. If there may be more matches, standard error has the --cursor that
-    continues the list.
+    and id. The search goes on until it has --limit jobs or has examined all, and shows its progress. Ctrl-C ends it
+    with the jobs found so far. If there may be more matches, standard error has the --cursor that continues the list.
 
-    --destination 'ep.*' lists the jobs of all endpoints. With --tenant, one call examines 2,500 jobs of that tenant.
-    Of several databases, --limit applies to each.
+    --destination 'ep.*' lists the jobs of all endpoints. Of several databases, --limit applies to each.
 
     \b
     Example: relay job list --tenant acme --entity acme/order-42
@@ -117,18 +119,30 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     if how["after"] is not None:
         await one_database(context, settings)
 
+    stop = asyncio.Event()
+
     async def read(own: Settings) -> Found[ListedJob]:
         async with open_database(own) as database:
             selection, time_range = await announce_range(database, Selection(**options), "inserted")
             try:
-                page = await list_jobs(database, selection, most=limit, **how)
+                with ProgressDisplay() as progress:
+                    page = await search(
+                        database, selection, most=limit, pages=None, progress=progress, stop=stop, **how
+                    )
             except ValueError as error:
                 raise click.UsageError(str(error)) from error
             if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
                 await Destinations(database).refuse_unknown_filter(options["destination"], own.destinations)
         return Found(page.jobs, time_range, list(_remarks_on(page, selection, payloads=bool(how["payload"]))))
 
-    return await print_list(context, settings, read, jobs_text, as_json=as_json)
+    def text(jobs: Sequence[ListedJob]) -> str:
+        return "no match so far" if stop.is_set() and not jobs else jobs_text(jobs)
+
+    with stop_on_signal(stop):
+        code = await print_list(context, settings, read, text, as_json=as_json)
+    if stop.is_set():
+        raise StoppedError("interrupted")
+    return code
 
 
 def _remarks_on(page: JobPage, selection: Selection, *, payloads: bool) -> Iterator[str]:

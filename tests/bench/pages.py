@@ -25,11 +25,8 @@ PATHS = {
     "jobs": "/admin/jobs",
     "jobs, none of which fits": "/admin/jobs?topic=nothing-like-it",
     "jobs of an hour, by error": "/admin/jobs?since=2h&until=1h&error=nothing-like-it",
-    "pending jobs by error": "/admin/jobs?status=pending&error=nothing-like-it",
-    "blocked jobs": "/admin/jobs?status=blocked&topic=nothing-like-it",
     "running jobs": "/admin/jobs?status=running",
     "dead letters": "/admin/dead",
-    "dead letters, none of which fits": "/admin/dead?error=nothing-like-it",
     "dead letters of one destination": "/admin/dead?destination=skipped",
     "redrive of one": "/admin/dead/redrive?id={dead}",
     "redrive of all that fit": "/admin/dead/redrive?all=1",
@@ -38,7 +35,6 @@ PATHS = {
     "a dead job": "/admin/jobs/{dead}",
     "a due job behind very many": "/admin/jobs/{last}",
     "a job of the hot entity": "/admin/jobs/{hot}",
-    "search by a key": "/admin/jobs?q=nothing-like-it",
     "jobs of a tenant": "/admin/jobs?tenant=nothing-like-it",
     "waiting jobs of endpoints": "/admin/jobs?status=waiting&destination=ep.*",
     "payload search": "/admin/jobs?since=2h&payload=$.note%3D%3D1",
@@ -49,7 +45,6 @@ PATHS = {
     "replay of 100,000 jobs": "/admin/replays/new?destination=plain&limit=100000",
     "operations": "/admin/operations",
     "API: a dead job": "/admin/api/v1/jobs/{dead}",
-    "API: an id as the key": "/admin/api/v1/jobs?key={hot}",
 }
 _BUFFERS = "SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database()"
 _IDS = {

@@ -24,6 +24,6 @@ BEGIN
        FROM pg_sequence JOIN pg_class ON oid = seqrelid
       WHERE relnamespace = 'outbox'::regnamespace;
     PERFORM setval('outbox.idle', 0);
-    -- A test with endpoints has built these.
-    DROP INDEX IF EXISTS outbox.job_tenant, outbox.job_endpoint_due;
+    -- A test may have built these.
+    DROP INDEX IF EXISTS outbox.job_tenant, outbox.job_endpoint_due, outbox.job_entity;
 END $$;

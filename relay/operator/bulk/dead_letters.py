@@ -53,13 +53,16 @@ class DeadLetters(Bulk):
     async def page(self, selection: Selection, *, after: Position | None, most: int, behind_cap: int) -> Page:
         """Returns at most `most` of the selected dead letters after a position.
 
-        Counts the jobs behind each, up to `behind_cap`. To bound the cost, one statement scans a limited number of dead
-        letters. So a page can be short, or even empty, before the last one.
+        Counts the jobs behind each, up to `behind_cap`. Only the last page is short, and it can be empty.
         """
         selection, time_range = await resolve_range(self._database, selection)
         pinned = await self.pin(selection)
         destination, job_id = after or (pinned.first_destination, 0)
-        found, following = await self._scan(_walk(pinned, IndexPosition(job_id, destination), most=most))
+        found = list[JobSummary]()
+        following: IndexPosition | None = IndexPosition(job_id, destination)
+        while following is not None and len(found) < most:
+            more, following = await self._scan(_walk(pinned, following, most=most - len(found)))
+            found += more
         jobs = await self._listed(found, behind_cap)
         return Page(jobs, following and (str(following.after_destination), following.after_id), time_range)
 

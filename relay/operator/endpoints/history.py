@@ -22,6 +22,8 @@ STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
 #: How many jobs of the tenant one page scans in each direction, and how many it returns at most.
 WIDTH = 5_000
 MOST = 200
+# How many dead or unfinished jobs one page looks up by id.
+_OPEN_WIDTH = 1_000
 _RESPONSE_BYTES = 4_096
 _DISORDER = timedelta(minutes=1)
 _ID_DIGITS = len(str(LARGEST_ID))
@@ -206,15 +208,27 @@ async def _start(scope: Scope, until: datetime | None) -> _Unread:
 async def _scan(scope: Scope, filters: Parameters, unread: _Unread, most: int) -> tuple[list[int], _Unread | None]:
     """Returns the ids of one page, and what is left."""
     scan = {**filters, "tenant": scope.tenant, "width": WIDTH, "most": most + 1, "before": None, "after": None}
-    [[(ids, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**scan, "before": unread.before}))
+    ids, last_scanned = await _scan_once(scope, {**scan, "before": unread.before})
     if before := ids[most - 1] if len(ids) > most else last_scanned:
         return ids[:most], _Unread(before, unread.after)
     if unread.after is None:
         return ids, None
-    [[(late, last_scanned)]] = await scope.database.transact(("tenant_jobs", {**scan, "after": unread.after}))
+    late, last_scanned = await _scan_once(scope, {**scan, "after": unread.after})
     room = most - len(ids)
     after = late[room] - 1 if len(late) > room else last_scanned
     return ids + late[:room], None if after is None else _Unread(0, after)
+
+
+async def _scan_once(scope: Scope, scan: Parameters) -> tuple[list[int], int | None]:
+    """Returns the row of tenant_jobs.sql. Newer jobs hide no dead one, nor an unfinished one unless those are many."""
+    scan = {**scan, "ids": None}
+    if scan["status"] in {"dead", "pending", "running", "blocked"}:
+        narrow = {**scan, "width": _OPEN_WIDTH, "dead": scan["status"] == "dead"}
+        rows = await scope.database.fetch("tenant_open_jobs", narrow)
+        if narrow["dead"] or len(rows) < _OPEN_WIDTH:
+            scan = {**narrow, "ids": [row.id for row in rows]}
+    [(ids, last_scanned)] = await scope.database.fetch("tenant_jobs", scan)
+    return ids, last_scanned
 
 
 async def _row(scope: Scope, job_id: int) -> Row:

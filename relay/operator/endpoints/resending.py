@@ -6,6 +6,7 @@ before, or if later jobs of its entity may have been.
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import cast
 
 from relay.database.connection.pool import Transaction
 from relay.database.store import lanes
@@ -67,6 +68,12 @@ async def resend_dead(scope: Scope, name: str, *, since: datetime | timedelta, c
         await wake(scope.database, [name])
     following = ids[granted - 1] if granted < len(ids) else last_scanned
     return Resent(resent, following and str(following))
+
+
+async def failed_since(scope: Scope, name: str) -> datetime | None:
+    """Returns the time from which `resend_dead` reaches the dead jobs of an endpoint that the tenant owns."""
+    [(at,)] = await scope.database.fetch("endpoint_died", {"name": name, "width": WIDTH})
+    return cast("datetime | None", at)
 
 
 async def skip(scope: Scope, job_id: int) -> EndpointJob:

@@ -125,11 +125,13 @@ async def list_jobs(
     the last pages scan that side.
 
     Where the index job_tenant exists, a list of one tenant reads that instead of all jobs by id. It also replaces the
-    indexes of pending and blocked jobs, unless one destination is selected.
+    indexes of pending and blocked jobs, unless one destination is selected. Likewise, a list of one entity
+    reads job_entity where that exists.
     """
     [[(now,)]] = await database.transact(("now", {}))
     ids, found_all = None, True
-    by_tenant = await reads_by_tenant(database, selection)
+    by_entity = key is None and await _reads_by_entity(database, selection)
+    by_tenant = not by_entity and await reads_by_tenant(database, selection)
     if key is not None and by_tenant:
         selection = replace(selection, idempotency_key=key)
     elif key is not None:
@@ -138,7 +140,8 @@ async def list_jobs(
         **await _scan(database, selection, now, by_tenant=by_tenant, status=status, ids=ids, sort=sort, after=after),
         "due": due,
         "most": PAYLOADS if payload else most,
-        "width": _NARROW_WIDTH if selection.error or by_tenant else WIDTH,
+        "width": width_of(selection, by_tenant=by_tenant),
+        "by_entity": by_entity,
     }
     rows = await _read(database, scan)
     candidates = [row.id for row, _ in rows if row.matches]
@@ -160,12 +163,48 @@ async def list_jobs(
     return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))
 
 
+def width_of(selection: Selection, *, by_tenant: bool) -> int:
+    """Returns how many jobs one page scans in each direction."""
+    return _NARROW_WIDTH if selection.error or by_tenant else WIDTH
+
+
+async def _reads_by_entity(database: Database, selection: Selection) -> bool:
+    """Whether an entity is selected, and the index job_entity exists."""
+    return selection.entity_key is not None and await database.transact(("entity_index", {})) == [[(True,)]]
+
+
+async def _of_entity(database: Database, scan: Mapping[str, Any], *, finished: bool) -> Parameters:
+    """Returns a scan by id that reads only the jobs of its entity; the `finished` ones need job_entity."""
+    rows = await database.fetch("entity_jobs", {**scan, "finished": finished})
+    # No job has the id 0, and without any id the scan would read all jobs.
+    return {**scan, "by_tenant": False, "ids": [row.id for row in rows] or [0]}
+
+
+async def _scanned(database: Database, scan: Mapping[str, Any]) -> list[Row]:
+    if scan["by_entity"] and scan["walk"] in _OPPOSITE:
+        scan = await _of_entity(database, scan, finished=True)
+    return await database.fetch("jobs", scan)
+
+
 async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:
-    """Counts the selected jobs of each status among the first COUNTED that `list_jobs` would scan for it."""
+    """Counts the selected jobs of each status among the first COUNTED that `list_jobs` would scan for it.
+
+    The unfinished and dead jobs of an entity are counted among its own, however many others wait.
+    """
     [[(now,)]] = await database.transact(("now", {}))
     limits = {"counting": True, "most": COUNTED, "width": COUNTED}
     by_tenant = await reads_by_tenant(database, selection)
-    usual = [{**await _scan(database, selection, now, by_tenant=by_tenant, status=each), **limits} for each in STATUSES]
+    usual: list[dict[str, Any]] = [
+        {**await _scan(database, selection, now, by_tenant=by_tenant, status=each), **limits} for each in STATUSES
+    ]
+    if selection.entity_key is not None:
+        finished = await _reads_by_entity(database, selection)
+        from_top = {**usual[0], "walk": "newest", **IndexPosition(LARGEST_ID)._asdict()}
+        own = await _of_entity(database, from_top, finished=finished)
+        usual = [
+            {**own, "status": each["status"]} if finished or STATUSES[each["status"]] != "newest" else each
+            for each in usual
+        ]
     scans = [*usual, *filter(None, map(_rest, usual))]
     results = await database.transact(*(("jobs", scan) for scan in scans))
     found: dict[object, list[Row]] = {status: [] for status in STATUSES}
@@ -182,10 +221,10 @@ async def _read(database: Database, scan: Mapping[str, Any]) -> list[tuple[Row, 
     """Returns the rows of jobs.sql, each with the position after it. If the walk has ended, its `_rest` follows."""
     if scan["status"] == WAITING and scan["walk"] == "lanes" and scan["entity_key"] is None:
         return await _read_waiting(database, scan)
-    [rows] = await database.transact(("jobs", scan))
+    rows = await _scanned(database, scan)
     found = [(row, IndexPosition.of(row)._replace(rest_id=scan["rest_id"])) for row in rows]
     if (rest := _rest(scan)) and len(rows) <= scan["most"] and not any(row.more for row in rows):
-        [rows] = await database.transact(("jobs", rest))
+        rows = await _scanned(database, rest)
         ended = _LAST_ID[scan["walk"]]
         found += [(row, IndexPosition.of(row)._replace(after_id=ended, rest_id=row.id)) for row in rows]
     return found

@@ -74,7 +74,7 @@ class Jobs:
     async def find(self, key: str, *, reach: int = REACH) -> list[int]:
         """Returns the ids of the jobs with this idempotency key, one for each destination, at most MOST.
 
-        Scans `reach` rows of each index. Raises RelayError if it finds none.
+        Finished jobs are found only among the newest `reach`. Raises RelayError if it finds none.
         """
         [[(ids, complete)]] = await self._database.transact(("find", {"key": key, "cap": reach, "most": MOST}))
         if ids:
@@ -85,7 +85,7 @@ class Jobs:
             )
         raise RelayError(
             f"no job has the id {key!r}, and no unfinished job and none of the newest {reach:,} has this idempotency "
-            "key; for older jobs, query outbox.job by idempotency_key, which scans the whole table"
+            "key; `relay job list --idempotency-key KEY` searches all jobs"
         )
 
     async def show(

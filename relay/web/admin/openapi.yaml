@@ -70,8 +70,8 @@ paths:
       operationId: listDead
       summary: Dead letters, by destination and id
       description: >-
-        One request scans at most 1,000 dead letters, so a page can be short, or even empty, before the last one.
-        Continue until `after` is null. The dead jobs of endpoints are listed only with `tenant` or `destination`.
+        Continue until `after` is null; the last page can be empty.
+        The dead jobs of endpoints are listed only with `tenant` or `destination`.
       parameters:
         - &destinations
           name: destination
@@ -131,8 +131,9 @@ paths:
       summary: Jobs in any status
       description: >-
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
-        destination, entity and id. One request examines at most 10,000 jobs (2,500 with `error` or `tenant`), or twice
-        as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
+        destination, entity and id. With a `status` other than done and discarded, the search goes on until the page is
+        full. Otherwise, or with `sort` or `payload`, one request examines at most 10,000 jobs (2,500 with `error` or
+        `tenant`), or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
         until `cursor` is null.
       parameters:
         - name: status
@@ -149,7 +150,7 @@ paths:
         - name: key
           in: query
           description: >-
-            An idempotency key. It is searched among the newest 2,000 jobs, and 2,000 jobs in each status but done and
+            An idempotency key. It is searched among the newest 2,000 jobs, and all jobs that are neither done nor
             discarded; `complete` is false if there are more. Deprecated: if the search finds nothing, and neither
             another filter nor `sort` is given, the job with this id is returned. Use `/v1/jobs/{id}` for that.
           schema: {type: string}

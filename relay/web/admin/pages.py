@@ -38,6 +38,8 @@ from relay.web.admin.params import (
 from relay.web.admin.templating import Pages, Templating
 
 _SHOWN = 50
+# The first page of a search comes at once. Each request that continues it examines so many pages of the history.
+_PAGES = 20
 _SHOWN_BYTES = 65_536
 _SHOWN_ATTEMPTS = 100
 _ATTEMPT_FILTERS = ("destination", "entity")
@@ -134,7 +136,8 @@ class OutboxPages(Pages):
             # Deliveries to the healthy endpoints would fill the first pages, and hide the few jobs that wait.
             return self._guard.redirect(jobs_path(status=WAITING, destination=ALL_ENDPOINTS))
         filters = filters_in(query, JOB_FILTERS)
-        page = await self._service.jobs(filters, session.role, after=cursor(query), most=_SHOWN)
+        after = cursor(query)
+        page = await self._service.jobs(filters, session.role, after=after, most=_SHOWN, pages=_PAGES if after else 1)
         shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
         following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
         return self._templating.page(

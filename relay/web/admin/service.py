@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
 
@@ -36,6 +36,7 @@ from relay.operator.jobs.listing import (
     count_jobs,
     list_jobs,
 )
+from relay.operator.jobs.search import has_index, search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import Cancelled, JobDetails, Jobs, with_request, without_responses
 from relay.operator.jobs.tail import EndedAttempt, newest
@@ -76,7 +77,7 @@ CHANGES: dict[Verb, Change] = {
 
 # How many jobs one request may change.
 MOST_AT_ONCE = 1_000
-# How many rows of each index a search by key scans.
+# How many of the newest jobs a search by key scans.
 REACH = 2_000
 # How many entries of the audit log are shown.
 OPERATIONS = 100
@@ -220,20 +221,27 @@ class AdminService:
         after: IndexPosition | None,
         most: int,
         without_endpoints: bool = False,
+        pages: int = 1,
     ) -> JobPage:
-        """Returns some of the jobs that match the filters in JOB_FILTERS."""
+        """Returns some of the jobs that match the filters in JOB_FILTERS.
+
+        A search of the history or of payloads stops after so many `pages`. Any other goes on to its end.
+        """
         if "payload" in filters and not self.shows_payloads(role):
             raise HTTPException(403, "the viewer token does not show payloads")
         if "payload" in filters and "since" not in filters:
             raise HTTPException(400, "payload: give a time range with since")
-        how = {name: chosen(filters, name, known) for name, known in (("status", STATUS_FILTERS), ("sort", SORTS))}
-        texts = {name: filters.get(name) for name in ("key", "payload")}
+        how: dict[str, Any] = {
+            name: chosen(filters, name, known) for name, known in (("status", STATUS_FILTERS), ("sort", SORTS))
+        }
+        texts: dict[str, Any] = {name: filters.get(name) for name in ("key", "payload")}
         due = chosen(filters, "due", DUE_FILTERS)
         selected = replace(selection(filters), without_endpoints=without_endpoints)
+        limit = None if has_index(how["status"]) and not (texts["payload"] or how["sort"]) else pages
         try:
             with traced_to(filters.items):
-                return await list_jobs(
-                    self._database, selected, most=most, after=after, reach=REACH, due=due, **how, **texts
+                return await search(
+                    self._database, selected, most=most, pages=limit, after=after, reach=REACH, due=due, **how, **texts
                 )
         except INVALID_VALUES as error:
             if after is None:

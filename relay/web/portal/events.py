@@ -1,7 +1,7 @@
 """The pages on which a customer finds, retries, resends and skips events. An event is a job of one of its endpoints."""
 
 import re
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
@@ -113,8 +113,10 @@ class EventPages(Pages):
         return visit.redirect(f"/events/{visit.named['event']}", done="skipped")
 
     async def _resend_form(self, visit: Visit) -> Response:
-        since = f"{visit.session.now - timedelta(days=1):%Y-%m-%dT%H:%M}"
-        return await self._resend_page(visit, since, None)
+        yesterday = visit.session.now - timedelta(days=1)
+        first = await resending.failed_since(self.scope(visit), (await self.endpoint(visit)).name)
+        since = min(first or yesterday, yesterday).astimezone(UTC)
+        return await self._resend_page(visit, f"{since:%Y-%m-%dT%H:%M}", None)
 
     async def _resend_failed(self, visit: Visit) -> Response:
         name, since = visit.named["endpoint"], time_in(visit, "since")

@@ -267,7 +267,6 @@ CASES = {
     "erase_attempts": Case("erase_attempts", one_of_each),
     "lane_of": Case("lane_of", one_blocked),
     "discard": Case("discard", discard_one),
-    "find": given("find", {"key": "nobody has it", "cap": 10, "most": 10}),
     "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
     "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
     "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
@@ -403,6 +402,24 @@ def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, stati
     assert "job" not in scanned(plan)
     assert "job_pkey" not in indexes(plan)
     assert buffers(plan) <= pages
+
+
+SEARCHES: dict[str, Parameters] = {
+    "find": {"key": "nobody has it", "cap": 10, "most": 10},
+    "entity_jobs": {"entity_key": "e19", "walk": "newest", "after_id": 2**62, "width": 10, "finished": False},
+}
+
+
+@pytest.mark.parametrize("name", SEARCHES)
+@modes
+@knowledge
+def test_a_search_of_all_unfinished_jobs_reads_their_indexes(
+    large: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    with large.knowing(statistics):
+        plan = large.explain(name, SEARCHES[name], mode)
+    assert "job" not in scanned(plan)
+    assert {"job_lane", "job_dead"} <= indexes(plan) <= named_indexes(name)
 
 
 def test_the_longest_wait_reads_few_pages(large: Planner) -> None:

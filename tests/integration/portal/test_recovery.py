@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from relay.operator.endpoints import changes
 from tests.integration.portal.customers import event, text
 from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
@@ -63,3 +65,22 @@ async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connectio
         await job(connection, "acme", state)
     for path in ("/", f"/endpoints/{name}"):
         assert "2 delivered 1 failed 1 retrying Delivered " in await customer.read(path)
+
+
+@pytest.mark.parametrize(("state", "status"), [(DEAD, "failed"), (BACKING_OFF, "waiting")])
+async def test_newer_events_hide_no_open_one(acme, customer, connection, state, status):
+    name = await added(acme)
+    hidden = event(await job(connection, "acme", state))
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, destination, topic, payload, status, holds_lane, finished_at) "
+        "SELECT 'acme', %s, 'order.paid', '{}', 'done', false, now() FROM generate_series(1, 5100)",
+        (name,),
+    )
+    assert hidden in (await customer.get(f"/events?endpoint={name}&status={status}")).text
+
+
+async def test_the_resend_tab_offers_the_period_of_the_failures(acme, customer, connection):
+    tab = f"/endpoints/{await added(acme)}/resend"
+    await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '6 d'"})
+    [since] = re.findall(r'value="(\d{4}-[^"]+)"', (await customer.get(tab)).text)
+    assert "1 event will be sent again" in text(await customer.post(tab, {"since": since}))

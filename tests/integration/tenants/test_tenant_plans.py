@@ -22,7 +22,9 @@ CASES: dict[str, Parameters] = {
     "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
     "endpoint_backlogs": {"names": [NAME], "cap": 10},
     "endpoint_census": {"most": 10, "cap": 10},
-    "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None},
+    "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None, "ids": None},
+    "tenant_open_jobs": {**SCAN, "endpoint": None, "before": 2**62, "after": None, "dead": True},
+    "endpoint_died": {**SCAN, "name": NAME},
     "tenant_jobs_by_id": {**IDS, "max_attempts": 12},
     "tenant_outcomes": SCAN,
     "endpoint_waits": {"tenant": "acme", "name": NAME},
@@ -35,7 +37,7 @@ CASES: dict[str, Parameters] = {
     "lane_front": {"name": NAME, "entity_key": "order-7", "most": 10},
     "endpoint_dead": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
 }
-UPWARDS = {**SCAN, **FILTERS, "before": None, "after": 190}
+UPWARDS = {**SCAN, **FILTERS, "before": None, "after": 190, "ids": None}
 # The table has more than 500 pages.
 MOST = 120
 FILL = """

@@ -97,8 +97,8 @@ SELECT 'index', r.relname,
        concat(pg_get_indexdef(i.indexrelid), CASE WHEN NOT i.indisvalid THEN ', half built' END)
   FROM relation r
   JOIN pg_index i ON i.indexrelid = r.oid
- -- No migration builds these two; see endpoint_indexes.sql.
- WHERE r.relname NOT IN ('job_tenant', 'job_endpoint_due')
+ -- No migration builds these; see endpoint_indexes.sql and entity_index.sql.
+ WHERE r.relname NOT IN ('job_tenant', 'job_endpoint_due', 'job_entity')
  UNION ALL
 SELECT 'trigger', concat(r.relname, '.', t.tgname),
        concat(regexp_replace(pg_get_triggerdef(t.oid), chr(10) || ' *', ' ', 'g'), -- a CASE is printed in lines

@@ -2,16 +2,18 @@
 -- the ids of up to `most` jobs of endpoints that match, and the last id scanned if more may follow. A filter that is
 -- null matches everything.
 --
+-- Unless `ids` is null, it scans these instead; see tenant_open_jobs.sql.
+--
 -- The walk down ends at a job that had finished before `since`, for the reason in jobs.sql.
 --
 -- locks   none.
--- index   job_tenant. A comparison of rows can only be read from that index.
+-- index   job_tenant, or job_pkey for `ids`. A comparison of rows can only be read from job_tenant.
 -- order   that of the walk.
 WITH scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.finished_at,
             j.discard_reason, -j.id AS place
        FROM outbox.job j
-      WHERE %(before)s::bigint IS NOT NULL
+      WHERE %(before)s::bigint IS NOT NULL AND %(ids)s::bigint[] IS NULL
         AND (j.tenant, j.id) < (%(tenant)s::text, %(before)s::bigint) AND j.tenant >= %(tenant)s::text
       ORDER BY j.tenant DESC, j.id DESC
       LIMIT %(width)s)
@@ -19,10 +21,16 @@ WITH scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.finished_at,
             j.discard_reason, j.id AS place
        FROM outbox.job j
-      WHERE %(after)s::bigint IS NOT NULL
+      WHERE %(after)s::bigint IS NOT NULL AND %(ids)s::bigint[] IS NULL
         AND (j.tenant, j.id) > (%(tenant)s::text, %(after)s::bigint) AND j.tenant <= %(tenant)s::text
       ORDER BY j.tenant, j.id
       LIMIT %(width)s)
+     UNION ALL
+    SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.idempotency_key, j.created_at, j.finished_at,
+           j.discard_reason, CASE WHEN %(after)s::bigint IS NULL THEN -j.id ELSE j.id END AS place
+      FROM outbox.job j
+     WHERE %(ids)s::bigint[] IS NOT NULL AND j.id = ANY (%(ids)s::bigint[])
+       AND (j.tenant = %(tenant)s::text AND (j.id < %(before)s::bigint OR j.id > %(after)s::bigint)) IS TRUE
 )
 SELECT ARRAY(SELECT s.id
                FROM scanned s

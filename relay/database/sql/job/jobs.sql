@@ -9,6 +9,8 @@
 -- With `by_tenant`, `newest` and `oldest` scan only the jobs of `tenant`. That needs job_tenant, which only installations
 -- with endpoints have. The second bound on the id lets the others plan these two branches, which they never run.
 --
+-- If `ids` has any, `newest` and `oldest` scan only those, which entity_jobs.sql has found from the same position on.
+--
 -- The dead jobs of endpoints can be very many. So with `without_endpoints` or a `tenant`, `dead` reads the ranges before
 -- and behind the endpoints, whose names continue in hexadecimal, and between them those of the tenant's endpoints.
 --
@@ -44,6 +46,7 @@ scanned AS MATERIALIZED (
            row_number() OVER (ORDER BY j.id DESC) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'newest' AND NOT %(by_tenant)s::boolean AND j.id < %(after_id)s::bigint
+        AND cardinality(%(ids)s::bigint[]) = 0
       ORDER BY j.id DESC
       LIMIT %(width)s)
      UNION ALL
@@ -52,6 +55,7 @@ scanned AS MATERIALIZED (
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
       WHERE %(walk)s::text = 'oldest' AND NOT %(by_tenant)s::boolean AND j.id > %(after_id)s::bigint
+        AND cardinality(%(ids)s::bigint[]) = 0
       ORDER BY j.id
       LIMIT %(width)s)
      UNION ALL
@@ -80,6 +84,13 @@ scanned AS MATERIALIZED (
       WHERE %(walk)s::text = 'ids' AND j.id = ANY (%(ids)s::bigint[]) AND j.id > %(after_id)s::bigint
       ORDER BY j.id
       LIMIT %(width)s)
+     UNION ALL
+    (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
+           j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
+           row_number() OVER (ORDER BY CASE WHEN %(walk)s::text = 'newest' THEN -j.id ELSE j.id END) AS ordinal
+       FROM outbox.job j
+      WHERE %(walk)s::text IN ('newest', 'oldest') AND cardinality(%(ids)s::bigint[]) > 0
+        AND j.id = ANY (%(ids)s::bigint[]))
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,

@@ -1,12 +1,14 @@
-// Refreshes the overview and the list of attempts while the page is visible and the box is ticked. The dashboard works
-// without JavaScript.
+// Refreshes the overview and the list of attempts while the page is visible and the box is ticked, and continues a
+// search of the history. The dashboard works without JavaScript.
 "use strict";
 
 const box = document.getElementById("refresh");
 const live = document.getElementById("live");
 const attempts = document.getElementById("attempts");
+const search = document.getElementById("search");
 const KEY = "relay-refresh";
 const MOST_ATTEMPTS = 100;
+const MOST_MATCHES = 50;
 
 function replaceOverview(page) {
   const before = document.getElementById("attention").textContent;
@@ -55,6 +57,40 @@ function refreshEvery(ms, show) {
   }, ms);
 }
 
+// Follows the link to the next page, and collects the matches, until the search ends or the list is full. Columns and
+// buttons depend on the rows, so the page that has the first match replaces this one.
+async function continueSearch(notice) {
+  const stop = new AbortController();
+  const began = Date.now();
+  const matches = (page) => [...page.querySelectorAll("#jobs tr[data-job]")];
+  const next = (page) => page.querySelector("a[rel=next]")?.getAttribute("href");
+  const headings = (page) => page.querySelectorAll("form.jobs thead th").length;
+  const status = document.querySelector("p[role=status]");
+  notice.querySelector("button").addEventListener("click", () => stop.abort());
+  notice.hidden = false;
+  try {
+    for (let steps = 1; matches(document).length < MOST_MATCHES; steps++) {
+      const response = await fetch(next(document), { redirect: "error", signal: stop.signal });
+      if (!response.ok) throw new Error(String(response.status));
+      const page = new DOMParser().parseFromString(await response.text(), "text/html");
+      const found = matches(page);
+      if (!matches(document).length) document.querySelector("form.jobs").replaceWith(page.querySelector("form.jobs"));
+      else if (found.length && headings(page) !== headings(document)) break;
+      else document.getElementById("jobs").append(...found);
+      document.querySelector("nav.pages").replaceWith(page.querySelector("nav.pages"));
+      if (!page.getElementById("search")) break;
+      const seconds = Math.round((Date.now() - began) / 1000);
+      notice.querySelector("span").textContent = `Searching older jobs: step ${steps + 1}, ${seconds} s…`;
+    }
+    status.textContent = `${matches(document).length} shown; ${next(document) ? "the next page continues" : "the search has ended"}.`;
+  } catch {
+    const why = stop.signal.aborted ? "was stopped" : "has failed";
+    status.textContent = `${matches(document).length} shown; the search ${why}, and the next page continues it.`;
+  }
+  notice.remove();
+}
+
+if (search) continueSearch(search);
 if (live) {
   box.checked = localStorage.getItem(KEY) === "yes";
   box.addEventListener("change", () => localStorage.setItem(KEY, box.checked ? "yes" : "no"));

@@ -1,0 +1,71 @@
+"""Shows on standard error how far a long command has come: a bar on a terminal, and otherwise a line now and then."""
+
+import contextlib
+import itertools
+import sys
+import time
+from collections.abc import Callable
+from typing import Self
+
+import click
+
+from relay.cli.voice import SUBJECT
+from relay.text.times import duration
+
+# A command that ends sooner shows nothing.
+_BAR_AFTER_S = 1.0
+_LINE_EVERY_S = 5.0
+
+
+class ProgressDisplay:
+    """A `Progress`, and the context at whose end its bar is finished. Several databases at once get lines."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._subject = SUBJECT.get()
+        self._has_bar = sys.stderr.isatty() and not self._subject.among_all
+        self._bar = contextlib.ExitStack()
+        self._advance: Callable[[int], None] | None = None
+        self._what = ""
+        self._shown = 0
+        self._began_s = self._said_s = self._called_s = clock()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.end_bar()
+
+    def __call__(self, what: str, done: int, total: int | None) -> None:
+        """Implements `Progress`."""
+        now_s = self._clock()
+        if what != self._what:
+            self.end_bar()
+            self._what, self._began_s = what, self._called_s
+        self._called_s = now_s
+        if self._has_bar and now_s - self._said_s >= _BAR_AFTER_S:
+            self._draw(done, total)
+        elif not self._has_bar and now_s - self._said_s >= _LINE_EVERY_S:
+            self._said_s = now_s
+            database = f"{self._subject.database}: " if self._subject.among_all else ""
+            click.echo(f"relay: {database}{_line(what, done, total, now_s - self._began_s)}", err=True)
+
+    def end_bar(self) -> None:
+        """Ends the line of the bar, so that other text can follow."""
+        self._bar.close()
+        self._advance, self._shown = None, 0
+
+    def _draw(self, done: int, total: int | None) -> None:
+        if self._advance is None:
+            # An endless iterable makes a bar without a length.
+            endless = itertools.count() if total is None else None
+            bar = click.progressbar(endless, total, label=self._what, show_pos=True, width=0, file=sys.stderr)
+            self._advance = self._bar.enter_context(bar).update
+        self._advance(done - self._shown)
+        self._shown = done
+
+
+def _line(what: str, done: int, total: int | None, passed_s: float) -> str:
+    if total is None or not 0 < done <= total:
+        return f"{done:,} {what}"
+    return f"{done:,} of {total:,} {what}, about {duration(passed_s * (total - done) / done)} left"

@@ -1,0 +1,10 @@
+-- When the earliest of the first `width` dead jobs of an endpoint died; null without one.
+--
+-- locks   none.
+-- index   job_dead.
+SELECT min(d.finished_at)
+  FROM (SELECT j.finished_at
+          FROM outbox.job j
+         WHERE j.status = 'dead' AND (j.destination, j.id) > (%(name)s::text, 0) AND j.destination <= %(name)s::text
+         ORDER BY j.destination, j.id
+         LIMIT %(width)s) d

@@ -1,0 +1,54 @@
+"""Continues a list of jobs past the pages that have no match."""
+
+import asyncio
+from dataclasses import replace
+from itertools import count
+from typing import Any
+
+from relay.database.connection.pool import Database
+from relay.operator.jobs.listing import STATUSES, WAITING, JobPage, list_jobs, parse_cursor, width_of
+from relay.operator.jobs.selection import IndexPosition, Selection, reads_by_tenant, resolve_range
+from relay.operator.progress import Progress, estimated_jobs, unobserved
+
+
+def has_index(status: str | None) -> bool:
+    """Whether an index has the jobs in this status apart from the history."""
+    return status == WAITING or STATUSES.get(status or "", "newest") != "newest"
+
+
+async def search(
+    database: Database,
+    selection: Selection,
+    *,
+    most: int,
+    pages: int | None,
+    after: IndexPosition | None = None,
+    progress: Progress = unobserved,
+    stop: asyncio.Event | None = None,
+    **how: Any,
+) -> JobPage:
+    """Like `list_jobs`, but goes on until it has `most` jobs, has read so many `pages`, or `stop` is set.
+
+    Without a limit of `pages`, a key that none of the unfinished and the newest jobs has is sought among all.
+    """
+    page = await list_jobs(database, selection, most=most, after=after, **how)
+    if pages is None and how.get("key") and not (page.jobs or page.complete or page.cursor or has_index(how["status"])):
+        # Upwards by id, like the list of a key, so that the cursors of both mean the same.
+        selection, how = replace(selection, idempotency_key=how["key"]), {**how, "key": None, "sort": "oldest"}
+        page = await list_jobs(database, selection, most=most, after=after, **how)
+    if page.complete or pages == 1:
+        return page
+    selection, _ = await resolve_range(database, selection)
+    by_tenant = await reads_by_tenant(database, selection)
+    reads_all = not (by_tenant or selection.since or selection.until or after or has_index(how["status"]))
+    total = await estimated_jobs(database) if reads_all else None
+    for read in count(1):
+        if page.complete or page.cursor is None or read == pages or (stop is not None and stop.is_set()):
+            break
+        if how.get("payload"):
+            progress("payloads examined", page.payloads, None)
+        else:
+            progress("jobs examined", read * width_of(selection, by_tenant=by_tenant), total)
+        more = await list_jobs(database, selection, most=most - len(page.jobs), after=parse_cursor(page.cursor), **how)
+        page = replace(more, jobs=page.jobs + more.jobs, payloads=page.payloads + more.payloads)
+    return page

@@ -1,0 +1,88 @@
+"""A search goes on to its end, and finds what exists."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.operator.jobs import listing
+from relay.operator.jobs.listing import JobPage, count_jobs, list_jobs, parse_cursor
+from relay.operator.jobs.search import search
+from relay.operator.jobs.selection import Selection
+from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay
+from tests.support.pages import ROOT
+
+[INDEX] = re.findall(r"CREATE INDEX CONCURRENTLY job_entity[^;]+", (ROOT / "docs/operate/jobs.md").read_text())
+ORDER = Selection(entity_key="order-42")
+
+
+@pytest.fixture
+async def pool(database: str) -> AsyncIterator[Database]:
+    async with Database(database, name="relay admin") as opened:
+        yield opened
+
+
+@pytest.fixture
+async def order(insert: Insert, connection: Connection, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The jobs of one entity in each state, newest first, behind several pages of others."""
+    monkeypatch.setattr(listing, "WIDTH", 100)
+    ids = [
+        await insert("billing", "order-42", key="first", **DONE),
+        await insert("search", "order-42", **DEAD, holds_lane="false"),
+        await insert(None, "order-42", topic="nobody.asked"),
+        await insert("search", "order-42"),
+    ]
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
+        "SELECT 'billing', 'a', 'other-' || n, '{}' FROM generate_series(1, 600) AS n"
+    )
+    return ids[::-1]
+
+
+def ids_of(page: JobPage) -> list[int]:
+    return [each.id for each in page.jobs]
+
+
+async def test_a_search_reaches_the_oldest_job_and_tells_its_progress(pool: Database, order: list[int]) -> None:
+    examined: list[int] = []
+    page = await search(pool, ORDER, most=9, pages=None, status=None, progress=lambda _, n, __: examined.append(n))
+    assert (ids_of(page), page.complete, page.cursor) == (order, True, None)
+    assert examined == [100, 200, 300, 400, 500, 600]
+
+
+async def test_a_stopped_search_continues_from_its_cursor(pool: Database, order: list[int]) -> None:
+    stop = asyncio.Event()
+    page = await search(pool, ORDER, most=9, pages=None, status=None, stop=stop, progress=lambda *_: stop.set())
+    assert (page.jobs, page.complete) == ([], False)
+    rest = await search(pool, ORDER, most=9, pages=None, status=None, after=parse_cursor(str(page.cursor)))
+    assert ids_of(rest) == order
+
+
+async def test_a_key_is_found_beyond_the_newest_jobs(pool: Database, order: list[int]) -> None:
+    page = await search(pool, Selection(), most=9, pages=None, status=None, key="first", reach=10)
+    assert ids_of(page) == order[-1:]
+
+
+@pytest.mark.usefixtures("order")
+async def test_the_open_jobs_of_an_entity_are_counted_among_any_number_of_others(pool: Database) -> None:
+    counts = await count_jobs(pool, ORDER)
+    assert [(counts[each].jobs, counts[each].more) for each in ("waiting", "dead", "unrouted")] == [(1, False)] * 3
+
+
+@pytest.mark.parametrize("sort", ["newest", "oldest"])
+async def test_with_the_documented_index_each_page_has_a_job_of_the_entity(
+    pool: Database, order: list[int], connection: Connection, sort: str
+) -> None:
+    await connection.execute(INDEX.encode())
+    first = await list_jobs(pool, ORDER, most=3, sort=sort)
+    rest = await list_jobs(pool, ORDER, most=3, sort=sort, after=parse_cursor(str(first.cursor)))
+    assert (ids_of(first) + ids_of(rest), rest.cursor) == (sorted(order, reverse=sort == "newest"), None)
+
+
+async def test_the_check_accepts_the_documented_index(relay: Relay, connection: Connection) -> None:
+    await connection.execute(INDEX.encode())
+    checked = await relay("check", "--schema")
+    assert "schema" in checked.out
+    assert "job_entity" not in checked.out + checked.err
