@@ -24,7 +24,7 @@ from relay.text.times import TimeRange
 
 def has_filter(options: dict[str, Any]) -> bool:
     """Whether any filter was given."""
-    names = ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "discard_reason")
+    names = ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "exact_error", "discard_reason")
     return any(options.get(name) is not None for name in names)
 
 

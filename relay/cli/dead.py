@@ -9,7 +9,7 @@ import click
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
 from relay.cli.databases import one_database
-from relay.cli.job_output import dead_letter_text, dead_letters_text
+from relay.cli.job_output import dead_groups_text, dead_letter_text, dead_letters_text
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
@@ -20,17 +20,25 @@ from relay.cli.options import (
     filter_options,
     ids_argument,
     json_option,
+    not_blank,
     tenant_option,
 )
 from relay.cli.runner import actor, async_command, load_settings, open_database
 from relay.config import Settings
 from relay.model.discard import REVOCABLE_REASONS
 from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.dead_groups import DeadGroup, dead_groups
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import with_request
 from relay.rules.operations.summary import JobSummary
 
-_FILTER_OPTIONS = (tenant_option, *filter_options("Died"), error_option)
+_exact_error_option = click.option(
+    "--exact-error",
+    metavar="TEXT",
+    callback=not_blank,
+    help="The last error is TEXT, as `relay dead groups` prints it.",
+)
+_FILTER_OPTIONS = (tenant_option, *filter_options("Died"), error_option, _exact_error_option)
 _CHANGE_OPTIONS = (
     ids_argument,
     *_FILTER_OPTIONS,
@@ -74,6 +82,33 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
         return dead_letters_text(jobs, reached=filters["limit"] if filters["limit"] in counts else None)
 
     return await print_list(context, load_settings(context), read, text, as_json=as_json)
+
+
+@dead.command()
+@all_of(*_FILTER_OPTIONS)
+@click.option("--limit", default=50, show_default=True, type=click.IntRange(1, 1_000), help="List at most this many.")
+@json_option
+@async_command
+async def groups(context: click.Context, /, *, as_json: bool, limit: int, **filters: Any) -> int:
+    """Count dead letters by destination, topic and last error, the largest group first.
+
+    To redrive or discard a group, pass its --destination, --topic and --exact-error to that command. BLOCKING counts
+    the dead letters that block their entity.
+
+    \b
+    Example: relay dead groups --since 7d
+    """
+
+    async def read(settings: Settings) -> Found[DeadGroup]:
+        async with open_database(settings) as database:
+            selection, time_range = await announce_range(database, Selection(**filters), "died")
+            await check_destination(database, DeadLetters(database, actor=actor()), selection, settings)
+            remark_on_endpoints(selection, settings)
+            found = await dead_groups(database, selection, most=limit)
+        remarks = [f"these are the {limit:,} largest of {found.total:,} groups"] if found.total > limit else []
+        return Found(found.groups, time_range, remarks)
+
+    return await print_list(context, load_settings(context), read, dead_groups_text, as_json=as_json)
 
 
 @dead.command()

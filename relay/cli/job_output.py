@@ -10,6 +10,7 @@ from relay.cli.voice import addressed
 from relay.model.endpoint import EndpointLabel, is_endpoint
 from relay.model.job_state import FailedAttempt
 from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetterDetails
+from relay.operator.jobs.dead_groups import DeadGroup
 from relay.operator.jobs.listing import ListedJob
 from relay.operator.jobs.request import JobRequest
 from relay.operator.jobs.single import JobDetails
@@ -153,6 +154,24 @@ def dead_letters_text(jobs: Sequence[JobSummary], *, reached: int | None) -> str
     lines = _jobs_table(head, [_dead_letter_row(each) for each in jobs], jobs) if jobs else []
     more = f"; there may be more: try --limit {10 * reached}" if reached else ""
     return "\n".join([*lines, f"{counted(len(jobs), 'dead letter')}{more}"])
+
+
+def dead_groups_text(groups: Sequence[DeadGroup]) -> str:
+    """The table of `relay dead groups`."""
+    head = ("DESTINATION", "TOPIC", "JOBS", "BLOCKING", "FIRST DIED", "LAST DIED", "ERROR")
+    rows = [
+        (
+            g.destination,
+            g.topic,
+            str(g.jobs),
+            str(g.blocking),
+            instant(g.first_at),
+            instant(g.last_at),
+            escaped(g.error),
+        )
+        for g in groups
+    ]
+    return "\n".join(table([head, *rows])) if groups else "0 dead letters"
 
 
 def _dead_letter_row(job: JobSummary) -> tuple[str, ...]:

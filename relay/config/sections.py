@@ -203,7 +203,7 @@ class RetentionSection(Section):
     """Age at which dead letters are deleted, whether anyone has seen them or not; this unblocks the later jobs of their
     entities. Default: never, but `endpoints.discard_after_s` ends those of endpoints."""
     attempt_s: Seconds = 7 * 86_400.0
-    """Age at which records of failed attempts are deleted."""
+    """Age at which records of failed attempts are deleted. A dead letter keeps its last one, without the response."""
     batch: Annotated[int, Field(ge=1, le=100_000), Number] = 1_000
     """Maximum number of rows that one statement deletes."""
     sweep_s: Seconds = 5.0

@@ -24,7 +24,10 @@ async def retain_jobs(
 
 
 async def retain_attempts(database: Database, age_s: float, *, limit: int, after: datetime | None = None) -> Deleted:
-    """Deletes at most `limit` failed attempts that are older than `age_s`, starting at the time `after`."""
+    """Deletes at most `limit` failed attempts that are older than `age_s`, starting at the time `after`.
+
+    A dead letter keeps its last attempt, without the response.
+    """
     return await _retain(database, "retain_attempts", age_s, limit, after, ())
 
 

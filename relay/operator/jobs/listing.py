@@ -165,7 +165,7 @@ async def list_jobs(
 
 def width_of(selection: Selection, *, by_tenant: bool) -> int:
     """Returns how many jobs one page scans in each direction."""
-    return _NARROW_WIDTH if selection.error or by_tenant else WIDTH
+    return _NARROW_WIDTH if selection.error or selection.exact_error or by_tenant else WIDTH
 
 
 async def _reads_by_entity(database: Database, selection: Selection) -> bool:

@@ -15,6 +15,8 @@ from relay.text.times import TimeRange
 
 # How many jobs one statement scans.
 WIDTH = 1_000
+#: The `exact_error` of a job without a recorded attempt. A real error has a colon.
+UNKNOWN_ERROR = "unknown"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +28,7 @@ class Selection:
     error class and detail, in upper or lower case. `idempotency_key` selects jobs for an erasure. `limit` keeps the
     first jobs by destination and id. `unrouted` selects jobs without a subscriber instead of jobs that wait for a
     destination. `discard_reason` selects the jobs that this rule has discarded. The `destination` `ep.*` selects the
-    jobs of all endpoints, and `without_endpoints` selects none of them.
+    jobs of all endpoints, and `without_endpoints` selects none of them. `exact_error` is the whole last error.
     """
 
     ids: tuple[int, ...] = ()
@@ -42,6 +44,7 @@ class Selection:
     discard_reason: str | None = None
     tenant: str | None = None
     without_endpoints: bool = False
+    exact_error: str | None = None
 
     @property
     def one_destination(self) -> str | None:
@@ -74,7 +77,7 @@ class Selection:
     def filters(self) -> dict[str, object]:
         """The parameters of the filters that apply to every kind of job."""
         names = ("destination", "topic", "entity_key", "since", "until", "idempotency_key", "discard_reason")
-        return {name: getattr(self, name) for name in (*names, "tenant", "without_endpoints")}
+        return {name: getattr(self, name) for name in (*names, "tenant", "without_endpoints", "exact_error")}
 
 
 async def resolve_range(database: Database, selection: Selection) -> tuple[Selection, TimeRange | None]:

@@ -161,6 +161,7 @@ def routes(guard: Guard) -> list[Route]:
         "/v1/status": api.status,
         "/v1/traffic": api.traffic,
         "/v1/dead": api.dead,
+        "/v1/dead/groups": api.dead_groups,
         "/v1/jobs": api.jobs,
         "/v1/jobs/{id}": api.job,
         "/v1/operations": api.operations,
@@ -201,6 +202,12 @@ class Api(InDatabase):
         most = number(query.get("limit", "50"), "limit", _LARGEST_PAGE)
         page = await self._service.dead_letters(selection(filters_in(query)), after=parse_position(query), most=most)
         return ApiResponse({"letters": page.jobs, "after": format_position(page.after), "range": page.range})
+
+    async def dead_groups(self, request: Request, _: Role) -> Response:
+        """Returns the largest groups of dead letters."""
+        query = request.query_params
+        most = number(query.get("limit", "50"), "limit", _LARGEST_PAGE)
+        return ApiResponse(await self._service.dead_groups(selection(filters_in(query)), most=most))
 
     async def jobs(self, request: Request, role: Role) -> Response:
         """Returns a page of jobs in any status."""

@@ -24,6 +24,7 @@ from relay.operator.endpoints.rotation import CurrentSecret
 from relay.operator.endpoints.saving import ChangedEndpoint
 from relay.operator.endpoints.trial import Trial
 from relay.operator.history.replays import Plan, Replay
+from relay.operator.jobs.dead_groups import DeadGroups
 from relay.operator.jobs.listing import JobPage
 from relay.operator.jobs.single import Cancelled
 from relay.operator.status.audit_log import Operation
@@ -44,6 +45,7 @@ _TYPES = (
     CaptureList,
     ChangedEndpoint,
     CurrentSecret,
+    DeadGroups,
     Deleted,
     EndpointJobDetails,
     EndpointJobPage,

@@ -81,9 +81,10 @@ paths:
         - &tenant {name: tenant, in: query, description: Only jobs of this tenant., schema: {type: string}}
         - &topic {name: topic, in: query, description: 'A topic, or a pattern such as `order.*`.', schema: {type: string}}
         - &entity {name: entity, in: query, schema: {type: string}}
-        - {name: since, in: query, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
-        - {name: until, in: query, description: 'Died until, in the same formats. A date includes its day.', schema: {type: string}}
+        - &died_since {name: since, in: query, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
+        - &died_until {name: until, in: query, description: 'Died until, in the same formats. A date includes its day.', schema: {type: string}}
         - &error {name: error, in: query, description: 'Part of the last error, in upper or lower case.', schema: {type: string}}
+        - &exact_error {name: exact_error, in: query, description: 'The whole last error, as a group has it.', schema: {type: string}}
         - &limit {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100, default: 50}}
         - {name: after, in: query, description: '`after` of the previous page.', schema: {type: string}}
       returns:
@@ -92,6 +93,13 @@ paths:
           letters: {type: array, items: {$ref: '#/components/schemas/JobSummary'}}
           after: {type: [string, 'null'], description: The position of the next page; null after the last one.}
           range: {anyOf: [{$ref: '#/components/schemas/TimeRange'}, {type: 'null'}]}
+  /v1/dead/groups:
+    get:
+      operationId: listDeadGroups
+      summary: Dead letters by destination, topic and last error, the largest group first
+      description: To change a group, list it with its `destination`, `topic` and `exact_error`, and pass the ids.
+      parameters: [*destinations, *tenant, *topic, *entity, *died_since, *died_until, *error, *exact_error, *limit]
+      returns: DeadGroups
   /v1/dead/redrive:
     post:
       operationId: redrive
@@ -147,6 +155,7 @@ paths:
         - {name: since, in: query, description: 'Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
         - {name: until, in: query, description: 'Inserted until, in the same formats. A date includes its day.', schema: {type: string}}
         - *error
+        - *exact_error
         - name: key
           in: query
           description: >-

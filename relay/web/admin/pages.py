@@ -54,6 +54,7 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
         guard.get("/", pages.overview),
         guard.get("/destinations/{name}", pages.destination, query=("period",)),
         guard.get("/dead", pages.dead, query=(*FILTERS, "after")),
+        guard.get("/dead/groups", pages.dead_groups, query=FILTERS),
         guard.get("/jobs", pages.jobs, query=(*JOB_FILTERS, "q", "cursor")),
         guard.get("/jobs/{id}", pages.job),
         guard.get("/attempts", pages.attempts, query=_ATTEMPT_FILTERS),
@@ -125,6 +126,15 @@ class OutboxPages(Pages):
             time_range=page.range,
             following=following,
             query=urlencode(filters),
+        )
+
+    async def dead_groups(self, request: Request, session: Session) -> Response:
+        """Shows the matching dead letters by destination, topic and error."""
+        filters = filters_in(request.query_params)
+        selected = selection(filters)
+        found = await self._service.dead_groups(selected, most=_SHOWN)
+        return self._templating.page(
+            session, "dead_groups.html", filters=filters, found=found, without_endpoints=leaves_out_endpoints(selected)
         )
 
     async def jobs(self, request: Request, session: Session) -> Response:

@@ -11,7 +11,7 @@ from relay.operator.jobs.listing import parse_cursor
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.text.times import parse_duration, parse_time
 
-FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error")
+FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error", "exact_error")
 JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")
 
 
@@ -60,6 +60,7 @@ def selection(filters: Mapping[str, str]) -> Selection:
         since=since,
         until=until,
         error=filters.get("error"),
+        exact_error=filters.get("exact_error"),
         discard_reason=chosen(filters, "discard_reason", ALL_REASONS),
     )
 

@@ -26,6 +26,7 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.history.replays import Replays
+from relay.operator.jobs.dead_groups import DeadGroups, dead_groups
 from relay.operator.jobs.listing import (
     DUE_FILTERS,
     SORTS,
@@ -197,6 +198,10 @@ class AdminService:
     async def dead_letters(self, selection: Selection, *, after: Position | None, most: int) -> Page:
         """Returns some of the selected dead letters; see `DeadLetters.page`."""
         return await self._dead_letters().page(selection, after=after, most=most, behind_cap=BEHIND_CAP)
+
+    async def dead_groups(self, selection: Selection, *, most: int) -> DeadGroups:
+        """Returns the largest groups of the selected dead letters."""
+        return await dead_groups(self._database, selection, most=most)
 
     async def matching(self, verb: Verb, filters: Mapping[str, str], role: Role | None) -> tuple[list[int], bool]:
         """Returns the ids of the first MOST_AT_ONCE jobs to change, and whether there may be more.

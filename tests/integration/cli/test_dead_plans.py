@@ -15,7 +15,7 @@ from tests.support.postgres import Postgres
 
 NOTHING: Parameters = dict.fromkeys(
     ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "idempotency_key", "discard_reason")
-)
+) | {"exact_error": None}
 LANES = [f"order-{n}" for n in range(100)]
 CASES: dict[str, Parameters] = {
     "by_id": {"ids": [*range(1, 101)], "max_ages_s": "{}"},

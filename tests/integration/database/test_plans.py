@@ -18,6 +18,7 @@ from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
+from relay.operator.jobs.selection import Selection
 from tests.integration.database.backlog import fill, fill_unseen, freeze
 from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
@@ -407,6 +408,7 @@ def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, stati
 SEARCHES: dict[str, Parameters] = {
     "find": {"key": "nobody has it", "cap": 10, "most": 10},
     "entity_jobs": {"entity_key": "e19", "walk": "newest", "after_id": 2**62, "width": 10, "finished": False},
+    "dead_groups": {**Selection().filters, "error": None, "most": 10},
 }
 
 
@@ -419,7 +421,9 @@ def test_a_search_of_all_unfinished_jobs_reads_their_indexes(
     with large.knowing(statistics):
         plan = large.explain(name, SEARCHES[name], mode)
     assert "job" not in scanned(plan)
-    assert {"job_lane", "job_dead"} <= indexes(plan) <= named_indexes(name)
+    used = {index for index in indexes(plan) if index.startswith("job_")}
+    assert used
+    assert used <= named_indexes(name)
 
 
 def test_the_longest_wait_reads_few_pages(large: Planner) -> None:

@@ -18,7 +18,8 @@
 -- `waiting` matches pending and blocked jobs; in `due` only the unordered ones, since `lanes` has the others.
 --
 -- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. `error` is the class and
--- detail of the last attempt. `due` selects the pending jobs whose time is `now` or `later`; the latter are `retrying`
+-- detail of the last attempt, and `exact_error` all of that.
+-- `due` selects the pending jobs whose time is `now` or `later`; the latter are `retrying`
 -- or `scheduled`. A filter that is null matches everything.
 -- A caller that only counts sets `counting`, and gets no `error`.
 --
@@ -209,6 +210,12 @@ found AS MATERIALIZED (
                   AND (%(discard_reason)s::text IS NULL OR s.discard_reason = %(discard_reason)s::text)
                   AND (%(since)s::timestamptz IS NULL OR h.at >= %(since)s::timestamptz)
                   AND (%(until)s::timestamptz IS NULL OR h.at <= %(until)s::timestamptz)
+                  AND (%(exact_error)s::text IS NULL
+                       OR coalesce((SELECT btrim(a.error_class || ': ' || a.detail)
+                                      FROM outbox.attempt a
+                                     WHERE a.job_id = s.id
+                                     ORDER BY a.claim DESC
+                                     LIMIT 1), 'unknown') = %(exact_error)s::text)
                   AND (%(error)s::text IS NULL
                        OR strpos(lower((SELECT a.error_class || ': ' || a.detail
                                           FROM outbox.attempt a

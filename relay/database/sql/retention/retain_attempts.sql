@@ -1,19 +1,47 @@
 -- Deletes failed attempts past their retention, at most `limit`, and returns where the next batch starts; see
--- retain_jobs.sql.
+-- retain_jobs.sql. The last attempt of a dead letter is its reason: that stays, and loses only the response.
+--
+-- Reasons that have lost it are passed over, at most 200,000 of them. They do not count for `limit`, since a replica
+-- starts at the oldest row, and one that lives briefly would never get past them. `rows` is `limit` if more may follow.
 --
 -- locks   SKIP LOCKED, so that two replicas can delete at once.
--- index   attempt_failed_at, then attempt_pkey.
+-- index   attempt_failed_at, then attempt_pkey; job_pkey. Without IS TRUE a planner may choose an index of dead letters.
 -- order   oldest first.
-WITH deleted AS (
+WITH scanned AS MATERIALIZED (
+    SELECT b.job_id, b.claim, b.failed_at, b.response <> '' AS has_response,
+           (SELECT true
+              FROM outbox.job j
+             WHERE j.id = b.job_id AND (j.status = 'dead') IS TRUE
+               AND b.claim = (SELECT k.claim FROM outbox.attempt k WHERE k.job_id = b.job_id ORDER BY k.claim DESC LIMIT 1)
+           ) IS NOT NULL AS is_reason
+      FROM (SELECT a.job_id, a.claim, a.failed_at, a.response
+              FROM outbox.attempt a
+             WHERE a.failed_at >= coalesce(%(after)s::timestamptz, '-infinity')
+               AND a.failed_at < now() - %(age_s)s::float8 * interval '1 s'
+             ORDER BY a.failed_at
+             LIMIT 200000) b
+),
+old AS MATERIALIZED (
+    SELECT s.*
+      FROM scanned s
+     CROSS JOIN LATERAL (
+           SELECT FROM outbox.attempt k WHERE k.job_id = s.job_id AND k.claim = s.claim FOR UPDATE SKIP LOCKED) locked
+     WHERE s.has_response OR NOT s.is_reason
+     LIMIT %(limit)s
+),
+deleted AS (
     DELETE FROM outbox.attempt a
-     USING (SELECT b.job_id, b.claim
-              FROM outbox.attempt b
-             WHERE b.failed_at >= coalesce(%(after)s::timestamptz, '-infinity')
-               AND b.failed_at < now() - %(age_s)s::float8 * interval '1 s'
-             ORDER BY b.failed_at
-             LIMIT %(limit)s
-               FOR UPDATE SKIP LOCKED) old
-     WHERE a.job_id = old.job_id AND a.claim = old.claim
-    RETURNING a.failed_at
+     WHERE a.job_id = ANY (ARRAY(SELECT o.job_id FROM old o WHERE NOT o.is_reason))
+       AND ((a.job_id, a.claim) IN (SELECT o.job_id, o.claim FROM old o WHERE NOT o.is_reason)) IS TRUE
+),
+emptied AS (
+    UPDATE outbox.attempt a
+       SET response = ''
+     WHERE a.job_id = ANY (ARRAY(SELECT o.job_id FROM old o WHERE o.is_reason))
+       AND ((a.job_id, a.claim) IN (SELECT o.job_id, o.claim FROM old o WHERE o.is_reason)) IS TRUE
 )
-SELECT count(*)::integer AS rows, max(d.failed_at) AS up_to FROM deleted d
+SELECT CASE WHEN count(*) = %(limit)s THEN count(*)
+            WHEN (SELECT count(*) FROM scanned) = 200000 THEN %(limit)s
+            ELSE count(*) END::integer AS rows,
+       CASE WHEN count(*) = %(limit)s THEN max(o.failed_at) ELSE (SELECT max(s.failed_at) FROM scanned s) END AS up_to
+  FROM old o

@@ -20,6 +20,7 @@ BEFORE_SYNC = ("migrate", "migrate --check", "migrate --sql", "check --json", "s
 READS = (
     "check --schema --json",
     "dead list --json",
+    "dead groups --json",
     "dead show {dead} --json",
     "job list --json",
     *(f"job show {{{job}}} --payload --json" for job in SHOWN),

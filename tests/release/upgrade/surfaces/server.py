@@ -19,6 +19,7 @@ READS = (
     "GET /v1/status",
     "GET /v1/traffic",
     "GET /v1/dead?limit=1",
+    "GET /v1/dead/groups",
     "GET /v1/jobs?key=key-1",
     "GET /v1/jobs?limit=100",
     *(f"GET /v1/jobs/<{job}>" for job in SHOWN),

@@ -1,0 +1,54 @@
+"""A dead letter keeps its reason, and dead letters are grouped by it."""
+
+from relay.database.connection.pool import Database
+from relay.database.store.retention import retain_attempts
+from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, fail, rows, status_of
+
+FREE = {**DEAD, "holds_lane": "false"}
+
+
+async def retain(database: str, limit: int = 100) -> int:
+    async with Database(database, name="relay first") as pool:
+        return (await retain_attempts(pool, 0, limit=limit)).rows
+
+
+async def test_retention_leaves_a_dead_letter_its_last_error_without_the_response(
+    relay: Relay, insert: Insert, connection: Connection, database: str
+) -> None:
+    dead, done = await insert(**FREE), await insert(**DONE)
+    for job_id, claim, detail in ((dead, 1, "answered 503"), (dead, 2, "answered 422"), (done, 1, "answered 500")):
+        await fail(connection, job_id, detail, claim=claim, response=b"private")
+    await retain(database)
+    assert await rows(connection, "SELECT job_id, claim, response FROM outbox.attempt") == [(dead, 2, b"")]
+    assert "answered 422" in (await relay("dead", "show", str(dead))).out
+    assert (await relay("dead", "redrive", "--error", "422", "--dry-run", "--json")).json["changed"] == 1
+
+
+async def test_the_reason_ends_with_the_dead_letter(
+    relay: Relay, insert: Insert, connection: Connection, database: str
+) -> None:
+    await fail(connection, await insert(**FREE), "answered 422")
+    await retain(database)
+    await relay("dead", "discard", "--all", "--yes")
+    await retain(database)
+    assert await rows(connection, "SELECT job_id FROM outbox.attempt") == []
+
+
+async def test_kept_reasons_do_not_fill_a_batch(insert: Insert, connection: Connection, database: str) -> None:
+    for state in (FREE, FREE, FREE, DONE):
+        await fail(connection, await insert(**state), "answered 422")
+    assert [await retain(database, limit=2) for _ in range(2)] == [1, 0]
+
+
+async def test_each_group_can_be_redriven_alone(relay: Relay, insert: Insert, connection: Connection) -> None:
+    ids = [await insert(**FREE) for _ in range(4)]
+    for job_id, detail in zip(ids, ("answered 4", "answered 422", "answered 422"), strict=False):
+        await fail(connection, job_id, detail)
+    groups = (await relay("dead", "groups", "--json")).lines
+    assert [(each["error"], each["jobs"]) for each in groups] == [
+        ("status: answered 422", 2), ("status: answered 4", 1), ("unknown", 1),
+    ]  # fmt: skip
+    for each in groups[1:]:
+        which = ("--destination", each["destination"], "--topic", each["topic"], "--exact-error", each["error"])
+        assert (await relay("dead", "redrive", *which, "--yes", "--json")).json["changed"] == 1
+    assert await status_of(connection, *ids) == ["pending", "dead", "dead", "pending"]
