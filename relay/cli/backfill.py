@@ -8,6 +8,7 @@ import click
 from relay.cli import output
 from relay.cli.databases import one_database
 from relay.cli.options import all_of, complete_destination, json_option, since_option, topic_option, why_option
+from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import actor, async_command, open_database, stop_on_signal
 from relay.cli.voice import addressed, remark
 from relay.config import Settings
@@ -97,8 +98,9 @@ async def backfill(
     if not (done_s := settings.retention.done_s):
         raise RelayError("retention.done_s is 0: delivered jobs are not kept, so they cannot be copied")
     async with open_database(settings, changes=True) as database:
-        backfiller = Backfiller(database, actor=actor(), tell=remark)
-        with stop_on_signal(backfiller.stop):
+        progress = ProgressDisplay()
+        backfiller = Backfiller(database, actor=actor(), tell=progress.remark, progress=progress)
+        with progress, stop_on_signal(backfiller.stop):
             ended = await backfiller.run(
                 configured[new],
                 Selection(destination=source, topic=topic, since=since),

@@ -8,6 +8,7 @@ import click
 
 from relay.cli import output
 from relay.cli.databases import one_database
+from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import open_database, report_on_error, require_confirmation, stop_on_signal
 from relay.cli.voice import remark
 from relay.config import Settings
@@ -94,7 +95,12 @@ async def change_jobs(
         await check_destination(database, jobs, selection, settings)
         if kind is DeadLetters:
             remark_on_endpoints(selection, settings)
-        change = functools.partial(method, jobs, await jobs.pin(selection), why=why, rate_per_s=rate_per_s)
+        pinned = await jobs.pin(selection)
+
+        async def change(*, dry_run: bool) -> Report:
+            with ProgressDisplay() as jobs.progress:
+                return await method(jobs, pinned, why=why, rate_per_s=rate_per_s, dry_run=dry_run)
+
         report = None if yes and not dry_run else await change(dry_run=True)
         if report is not None and report.changed and not dry_run:
             click.echo(output.bulk_text(report), err=True)

@@ -36,7 +36,7 @@ _exact_error_option = click.option(
     "--exact-error",
     metavar="TEXT",
     callback=not_blank,
-    help="The last error is TEXT, as `relay dead groups` prints it.",
+    help="The last error is TEXT, as in `relay dead groups`.",
 )
 _FILTER_OPTIONS = (tenant_option, *filter_options("Died"), error_option, _exact_error_option)
 _CHANGE_OPTIONS = (

@@ -159,19 +159,12 @@ def dead_letters_text(jobs: Sequence[JobSummary], *, reached: int | None) -> str
 def dead_groups_text(groups: Sequence[DeadGroup]) -> str:
     """The table of `relay dead groups`."""
     head = ("DESTINATION", "TOPIC", "JOBS", "BLOCKING", "FIRST DIED", "LAST DIED", "ERROR")
-    rows = [
-        (
-            g.destination,
-            g.topic,
-            str(g.jobs),
-            str(g.blocking),
-            instant(g.first_at),
-            instant(g.last_at),
-            escaped(g.error),
-        )
-        for g in groups
-    ]
-    return "\n".join(table([head, *rows])) if groups else "0 dead letters"
+    return "\n".join(table([head, *map(_group_row, groups)])) if groups else "0 dead letters"
+
+
+def _group_row(group: DeadGroup) -> tuple[str, ...]:
+    died = (instant(group.first_at), instant(group.last_at))
+    return (group.destination, group.topic, str(group.jobs), str(group.blocking), *died, escaped(group.error))
 
 
 def _dead_letter_row(job: JobSummary) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from typing import Self
 
 import click
 
-from relay.cli.voice import SUBJECT
+from relay.cli.voice import SUBJECT, remark
 from relay.text.times import duration
 
 # A command that ends sooner shows nothing.
@@ -34,13 +34,13 @@ class ProgressDisplay:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.end_bar()
+        self._end_bar()
 
     def __call__(self, what: str, done: int, total: int | None) -> None:
         """Implements `Progress`."""
         now_s = self._clock()
         if what != self._what:
-            self.end_bar()
+            self._end_bar()
             self._what, self._began_s = what, self._called_s
         self._called_s = now_s
         if self._has_bar and now_s - self._said_s >= _BAR_AFTER_S:
@@ -50,8 +50,12 @@ class ProgressDisplay:
             database = f"{self._subject.database}: " if self._subject.among_all else ""
             click.echo(f"relay: {database}{_line(what, done, total, now_s - self._began_s)}", err=True)
 
-    def end_bar(self) -> None:
-        """Ends the line of the bar, so that other text can follow."""
+    def remark(self, sentence: str) -> None:
+        """Prints a remark on a line of its own."""
+        self._end_bar()
+        remark(sentence)
+
+    def _end_bar(self) -> None:
         self._bar.close()
         self._advance, self._shown = None, 0
 

@@ -13,6 +13,7 @@ from relay.cli.options import (
     topic_option,
     why_option,
 )
+from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, open_database, report_on_error, stop_on_signal
 from relay.cli.voice import remark
 from relay.operator.bulk.route import Routed
@@ -40,8 +41,8 @@ async def route(
     routed, stop = Routed(dry_run), asyncio.Event()
     text = output.as_json if as_json else output.routed_text
     async with open_database(await one_database(context), changes=not dry_run) as database:
-        with stop_on_signal(stop), report_on_error(lambda: text(routed)):
-            await route_unrouted(database, routed, actor=by, topic=topic, why=why, stop=stop)
+        with stop_on_signal(stop), report_on_error(lambda: text(routed)), ProgressDisplay() as progress:
+            await route_unrouted(database, routed, actor=by, topic=topic, why=why, stop=stop, progress=progress)
     click.echo(text(routed))
     if routed.left:
         reason = "another session holds the row lock of the job, or of an earlier job of its entity; try again"

@@ -5,7 +5,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict, cast
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
@@ -15,6 +15,7 @@ from relay.database.store.rows import as_jsonb
 from relay.database.store.wake import wake
 from relay.errors import StoppedError
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk
+from relay.operator.progress import Progress, estimated_jobs, unobserved
 from relay.rules.operations.report import Report, explain
 from relay.rules.operations.summary import JobSummary
 
@@ -42,7 +43,8 @@ class Bulk:
     """Changes many jobs in small transactions. The audit log names `actor` for each change.
 
     `report` counts the changes so far, even if a later one fails. After `stop` is set, the current transaction ends and
-    StoppedError is raised. `max_ages_s` has the `max_age_s` of the destinations that have one.
+    StoppedError is raised. `max_ages_s` has the `max_age_s` of the destinations that have one. `progress` is
+    told how far a change or its search has come.
     """
 
     def __init__(self, database: Database, *, actor: str, max_ages_s: Mapping[str, float] | None = None) -> None:
@@ -51,6 +53,7 @@ class Bulk:
         self._max_ages_s = as_jsonb(dict(max_ages_s or {}))
         self.report: Report | None = None
         self.stop = asyncio.Event()
+        self.progress: Progress = unobserved
 
     async def pin(self, selection: Selection) -> Selection:
         """Returns the selection with absolute times, none after now, so that it excludes jobs that match later."""
@@ -73,8 +76,13 @@ class Bulk:
         left = pinned.limit
         for walk in await self._walks(pinned):
             after: IndexPosition | None = walk.start
+            reads_all = self._reads_all_jobs(pinned)
+            examined, total = 0, await estimated_jobs(self._database) if reads_all else None
             while after is not None:
                 jobs, after = await self._scan(walk._replace(start=after))
+                if reads_all:
+                    examined += cast("int", walk.filters["width"])
+                    self.progress("jobs examined", examined, total)
                 yield jobs[:left]
                 if left is not None and (left := max(0, left - len(jobs))) == 0:
                     return
@@ -82,6 +90,23 @@ class Bulk:
     async def _walks(self, pinned: Selection) -> Collection[Walk]:
         """The statements that find the jobs that match the filters, one after the other."""
         raise NotImplementedError
+
+    def _reads_all_jobs(self, pinned: Selection) -> bool:
+        """Whether no index has the selected jobs, so that the search takes longer than the change."""
+        return not pinned.ids and pinned.discard_reason is not None and pinned.tenant is None
+
+    def _countable(self, pinned: Selection) -> Parameters | None:  # noqa: ARG002
+        """The `kind` with which count_selected.sql counts the selected jobs, and other filters; None if it cannot."""
+        return None
+
+    async def _kinds(self, pinned: Selection) -> list[tuple[JobSummary, int]] | None:
+        """Returns a job of each kind that is selected, and how many are like it; None if only a walk can tell."""
+        if pinned.ids or pinned.limit or (own := self._countable(pinned)) is None:
+            return None
+        filters = {**pinned.filters, "error": pinned.error, "max_ages_s": self._max_ages_s, **own}
+        _, rows = await self._database.transact(("backlog_settings", {"timeout": None}), ("count_selected", filters))
+        unread: dict[str, Any] = {"topic": "", "attempts": 0, "finished_at": None, "error": None}
+        return [(row.into(JobSummary, entity_key="" if row.is_ordered else None, **unread), row.jobs) for row in rows]
 
     async def _scan(self, walk: Walk) -> tuple[list[JobSummary], IndexPosition | None]:
         """Runs a statement once. Returns the matching jobs, and the position to continue from, if any."""
@@ -123,7 +148,16 @@ class Bulk:
         size = _BATCH if rate_per_s is None else max(1, min(_BATCH, round(rate_per_s / 10)))
         next_s = time.monotonic()
         redrives = report.verb == "redrive"
-        async for jobs in self._pages(await self.pin(selection)):
+        pinned = await self.pin(selection)
+        kinds = await self._kinds(pinned) if report.dry_run or self.progress is not unobserved else None
+        if kinds is not None and report.dry_run:
+            return _foreseen(report, kinds, allowed)
+        total = report.matched + sum(jobs for _, jobs in kinds) if kinds else len(pinned.ids) or pinned.limit
+        # A walk through the whole table tells its own progress.
+        tell = unobserved if self._reads_all_jobs(pinned) else self.progress
+        what = "jobs counted" if report.dry_run else f"jobs {report.done}"
+        async for jobs in self._pages(pinned):
+            tell(what, report.changed + report.refused + report.left, total)
             report.matched += len(jobs)
             _refuse_missing(report, selection.ids, jobs)
             some = allowed(report, jobs)
@@ -136,6 +170,7 @@ class Bulk:
                     changed = await bisect(batch, act)
                 report.changed += len(changed)
                 report.left += len(batch) - len(changed)
+                tell(what, report.changed + report.refused + report.left, total)
                 expired = {each.id for each in batch if redrives and each.past_expiry}
                 for each in changed:
                     report.past_expiry += each.id in expired
@@ -174,6 +209,29 @@ async def make_due(
         rows = await transaction.fetch(statement, {"ids": [job.id for job in batch], **parameters})
     await wake(database, (row.destination for row in rows))
     return [row.into(Changed) for row in rows]
+
+
+def _foreseen(
+    report: Report,
+    kinds: Sequence[tuple[JobSummary, int]],
+    allowed: Callable[[Report, Sequence[JobSummary]], list[JobSummary]],
+) -> Report:
+    """Completes the report of a dry run. The rule decides about one job of each kind, which stands for all of them."""
+    redrives = report.verb == "redrive"
+    for job, jobs in kinds:
+        one = Report(report.verb, dry_run=True)
+        changed = jobs * len(allowed(one, [job]))
+        report.matched += jobs
+        report.changed += changed
+        report.refused += jobs * one.refused
+        report.overtaken += jobs * one.overtaken
+        report.marked += changed * (redrives and job.marked)
+        report.past_expiry += changed * (redrives and job.past_expiry)
+        report.reasons += [each for each in one.reasons if each not in report.reasons]
+        if changed and job.destination is not None:
+            report.destinations[job.destination] = report.destinations.get(job.destination, 0) + changed
+    explain(report)
+    return report
 
 
 def _refuse_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:

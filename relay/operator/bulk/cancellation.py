@@ -3,6 +3,7 @@
 from functools import partial
 from typing import Unpack
 
+from relay.database.statements import Parameters
 from relay.operator.bulk.batches import Bulk, How, discard_jobs
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk, tenant_walk, walk_of
 from relay.operator.status.backfills import being_backfilled
@@ -40,6 +41,9 @@ class WaitingJobs(Bulk):
             report.refused += running
             more = " or more" if running == _RUNNING_CAP else ""
             report.reasons.append(f"{running}{more} running: a request in flight cannot be recalled; try again later")
+
+    def _countable(self, pinned: Selection) -> Parameters:
+        return {"kind": "unrouted" if pinned.unrouted else "waiting"}
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         # Lanes are sorted by destination first, so an entity key narrows the scan only within one destination.

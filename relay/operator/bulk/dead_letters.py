@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Unpack
 
+from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.operator.bulk.batches import Bulk, How, discard_jobs, make_due
 from relay.operator.jobs.endpoint_labels import labelled
@@ -96,6 +97,9 @@ class DeadLetters(Bulk):
         parameters = {"verb": "discard", "statuses": ["dead"], "actor": self._actor, "why": how.get("why")}
         act = partial(discard_jobs, self._database, parameters)
         return await self._change(selection, Report("discard", how.get("dry_run", False)), accepted, act, how)
+
+    def _countable(self, pinned: Selection) -> Parameters | None:
+        return None if pinned.discard_reason else {"kind": "dead", "without_endpoints": leaves_out_endpoints(pinned)}
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         if pinned.discard_reason is not None:

@@ -40,6 +40,9 @@ class Erasure(Bulk):
             await transaction.fetch("erase_attempts", {"ids": [each.id for each in erased]})
         return erased
 
+    def _reads_all_jobs(self, pinned: Selection) -> bool:
+        return not pinned.ids
+
     async def _walks(self, pinned: Selection) -> list[Walk]:
         # Neither key has an index that covers finished jobs, so this reads the whole table.
         return [walk_of("oldest", pinned, IndexPosition(), lambda _: True, most=_WIDTH, width=_WIDTH)]

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Unpack
 
 from relay.database.row import Row
+from relay.database.statements import Parameters
 from relay.model.endpoint import is_endpoint
 from relay.operator.bulk.batches import Bulk, Changed, How, make_due
 from relay.operator.jobs.selection import WIDTH, IndexPosition, Selection, Walk, tenant_walk, walk_of
@@ -55,6 +56,11 @@ class Retries(Bulk):
         ids = [job.id for job in jobs if is_endpoint(job.destination or "")]
         [rows] = await self._database.transact(("probe_waiters", {"ids": ids})) if ids else [[]]
         return rows
+
+    def _countable(self, pinned: Selection) -> Parameters | None:
+        # The due jobs of an endpoint may wait for its probe, which only the walk finds out.
+        name = pinned.one_destination
+        return {"kind": "retrying"} if name and not is_endpoint(name) else None
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         if of_tenant := await tenant_walk(self._database, pinned, waits_for_retry, status="pending"):

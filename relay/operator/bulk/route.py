@@ -10,6 +10,7 @@ from relay.database.store.bisect import bisect
 from relay.database.store.wake import wake
 from relay.errors import RelayError, StoppedError
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.operator.progress import Progress, unobserved
 from relay.operator.status.backfills import Backfill
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
@@ -73,6 +74,7 @@ async def route(
     why: str | None = None,
     most: int | None = None,
     stop: asyncio.Event | None = None,
+    progress: Progress = unobserved,
 ) -> None:
     """Routes unrouted jobs in the order of their ids. `topic` is a topic or a pattern, as in a subscription.
 
@@ -111,6 +113,7 @@ async def route(
                 report.add(job.topic, routed.get(job.id, []))
             elif job.subscribers:
                 report.left += stays(job)
+        progress("jobs counted" if report.dry_run else "jobs routed", report.routed, None)
         enough = most is not None and report.routed >= most
         after = scanned[-1].id if len(scanned) == _WIDTH and not enough else None
         if after is not None and stop is not None and stop.is_set():

@@ -30,6 +30,7 @@ from relay.operator.history.backfill_merge import Merge
 from relay.operator.history.backfill_steps import Steps
 from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
+from relay.operator.progress import Progress, unobserved
 from relay.operator.status.backfills import Backfill, all_backfills
 from relay.text.times import TimeRange
 
@@ -42,13 +43,15 @@ _REMOVED_AT_ONCE = 20_000
 class Backfiller:
     """Runs a backfill. `tell` gets sentences for the operator, and `stop` ends it after the current step."""
 
-    def __init__(self, database: Database, *, actor: str, tell: Callable[[str], object]) -> None:
+    def __init__(
+        self, database: Database, *, actor: str, tell: Callable[[str], object], progress: Progress = unobserved
+    ) -> None:
         self._database = database
         self._registry = Destinations(database, actor=actor)
         self._actor = actor
         self._tell = tell
         self.stop = asyncio.Event()
-        self._steps = Steps(database, actor=actor, tell=tell, stop=self.stop)
+        self._steps = Steps(database, actor=actor, tell=tell, stop=self.stop, progress=progress)
 
     async def run(
         self,
@@ -178,9 +181,10 @@ class Backfiller:
             await self._steps.others_ended()
             await self._database.transact(("backfill_cut", {"destination": name}))
         await self._steps.others_ended()
-        scanned = 1
+        scanned, advance = 1, await self._steps.scan("for copies")
         while scanned:
             self._steps.check_stop()
             [[step]] = await self._database.transact(("backfill_copy", {"destination": name, "width": _WIDTH}))
             scanned = step.scanned
+            advance(scanned)
         await self._steps.end(name)

@@ -103,19 +103,23 @@ class Merge:
     async def _note(self, after: int | None, up_to: int) -> None:
         [[history]] = await self._database.transact(("merge_history", self._parameters))
         scan = {**self._parameters, "up_to": up_to, "routed_since": history.since}
+        advance = await self._steps.scan(f"for those of {self._name}")
         while after is not None:
             self._steps.check_stop()
             [[(after,)]] = await self._database.transact(("merge_note", {**scan, "after": after}))
+            advance(_WIDTH)
 
     async def _refuse_late(self, up_to: int) -> None:
         """Undoes the merge and raises RelayError if any copy would be late."""
         after: int | None = 0
         jobs, entities = 0, set[str]()
+        advance = await self._steps.scan("for their order")
         while after is not None:
             self._steps.check_stop()
             scan = {**self._parameters, "after": after, "up_to": up_to}
             [[missing]] = await self._database.transact(("merge_missing", scan))
             after = max(missing.scanned_ids, default=None)
+            advance(len(missing.scanned_ids))
             jobs += len(missing.late_ids)
             entities.update(missing.late_entities)
         if jobs:
@@ -127,6 +131,7 @@ class Merge:
             )
 
     async def _copy(self) -> None:
+        advance = await self._steps.scan("for copies")
         while True:
             self._steps.check_stop()
             async with self._database.transaction() as transaction:
@@ -139,13 +144,16 @@ class Merge:
                 await transaction.fetch("merge_copy", {**self._parameters, **found})
                 progress = {"up_to": max(missing.scanned_ids, default=None), "lacking": missing.lacking}
                 await transaction.fetch("merge_copied", {**self._parameters, **progress})
+            advance(len(missing.scanned_ids))
 
     async def _move(self) -> None:
         before: int | None = LARGEST_ID
+        advance = await self._steps.scan("to put them in order")
         while before is not None:
             self._steps.check_stop()
             async with self._database.transaction() as transaction:
                 if not await transaction.fetch("merge_lock", {**self._parameters, "phase": "move"}):
                     return
                 [(before, _)] = await transaction.fetch("merge_move", {**self._parameters, "before": before})
+            advance(_WIDTH)
         await self._steps.end(self._name)

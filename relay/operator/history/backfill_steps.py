@@ -8,6 +8,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.wake import wake
 from relay.errors import StoppedError
 from relay.operator.jobs.selection import Selection
+from relay.operator.progress import Progress, estimated_jobs
 from relay.text.counts import counted
 
 _POLL_S = 0.05
@@ -20,11 +21,25 @@ _RUNNING_CAP = 1_000
 class Steps:
     """The steps that all backfills share. `tell` gets sentences for the operator, and `stop` ends every wait."""
 
-    def __init__(self, database: Database, *, actor: str, tell: Callable[[str], object], stop: asyncio.Event) -> None:
+    def __init__(
+        self, database: Database, *, actor: str, tell: Callable[[str], object], stop: asyncio.Event, progress: Progress
+    ) -> None:
         self._database = database
         self._actor = actor
         self._tell = tell
         self._stop = stop
+        self._progress = progress
+
+    async def scan(self, purpose: str) -> Callable[[int], None]:
+        """Begins a walk through the table. Returns the function that gets the number of jobs of each step."""
+        total, examined = await estimated_jobs(self._database), 0
+
+        def advance(jobs: int) -> None:
+            nonlocal examined
+            examined += jobs
+            self._progress(f"jobs examined {purpose}", examined, total)
+
+        return advance
 
     def check_stop(self) -> None:
         """Raises StoppedError once `stop` is set."""

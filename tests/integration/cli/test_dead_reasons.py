@@ -52,3 +52,14 @@ async def test_each_group_can_be_redriven_alone(relay: Relay, insert: Insert, co
         which = ("--destination", each["destination"], "--topic", each["topic"], "--exact-error", each["error"])
         assert (await relay("dead", "redrive", *which, "--yes", "--json")).json["changed"] == 1
     assert await status_of(connection, *ids) == ["pending", "dead", "dead", "pending"]
+
+
+async def test_a_dry_run_foresees_the_report_of_the_change(relay: Relay, insert: Insert) -> None:
+    for _ in range(2):
+        await insert(**FREE, expires_at="now() - interval '1 h'")
+        await insert("search", "overtaken", **FREE)
+        await insert("search", **FREE, redrive="true")
+    await insert(entity_key="blocks", **DEAD)
+    foreseen = (await relay("dead", "redrive", "--all", "--dry-run", "--json")).json
+    assert [foreseen[each] for each in ("matched", "changed", "overtaken", "marked", "past_expiry")] == [7, 5, 2, 2, 2]
+    assert (await relay("dead", "redrive", "--all", "--yes", "--json")).json == foreseen | {"dry_run": False}

@@ -18,7 +18,7 @@ def test_every_statement_on_a_growing_table_has_a_plan_test() -> None:
     pinned |= {statement for statement, _ in test_job_list.PLANS.values()}
     pinned |= set(test_tenant_plans.CASES) | set(test_endpoint_plans.CASES)
     # Their cost grows with the backlog, so they have tests of their own.
-    pinned |= {"unfinished_ids", "backlog_count", *test_plans.SEARCHES}
+    pinned |= {"unfinished_ids", *test_plans.COUNTS, *test_plans.SEARCHES}
     # It runs once, before a migration that reads the whole table too.
     assert reads - pinned == {"finite_times"}
     assert {"claim", "settle", "attempts", "operations"} <= reads

@@ -394,12 +394,19 @@ def test_a_full_pass_reads_the_indexes_of_unfinished_jobs(large: Planner, mode: 
     assert (indexes(plan), scanned(plan)) == (named_indexes("unfinished_ids"), set())
 
 
+COUNTS: dict[str, Parameters] = {
+    "backlog_count": {"most": 10**7, "busy_from": 100},
+    "count_selected": {**Selection().filters, "error": None, "max_ages_s": "{}", "kind": "waiting"},
+}
+
+
+@pytest.mark.parametrize("name", COUNTS)
 @knowledge
-def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, statistics: Statistics) -> None:
+def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, name: str, statistics: Statistics) -> None:
     [[pages]] = large.fetch("SELECT pg_total_relation_size('outbox.job') / 8192")
     with large.knowing(statistics):
         large.explain("backlog_settings", {"timeout": None}, "generic", analyze=True)
-        plan = large.explain("backlog_count", {"most": 10**7, "busy_from": 100}, "generic", analyze=True)
+        plan = large.explain(name, COUNTS[name], "generic", analyze=True)
     assert "job" not in scanned(plan)
     assert "job_pkey" not in indexes(plan)
     assert buffers(plan) <= pages

@@ -1,5 +1,5 @@
--- Prepares this transaction for backlog_count.sql, the one statement that needs a bitmap scan. It gets no parallel
--- workers, so that its duration is all the time that it costs the database. Hashing takes a third less time than
+-- Prepares this transaction for backlog_count.sql or count_selected.sql, which need a bitmap scan. They get no parallel
+-- workers, so that their duration is all the time that they cost the database. Hashing takes a third less time than
 -- sorting. A null `timeout` keeps the session's.
 --
 -- locks   none.
