@@ -295,6 +295,9 @@ rate: $(READY) ## measure how exactly a rate limit holds over 30 s
 sample: $(READY) ## count the pages that the sampled gauges read with 2 million jobs
 	@$(BIN)/pytest tests/bench/test_sample_pages.py
 
+incident: $(READY) ## compare every number with plain SQL while 300,000 jobs drain behind 3 million delivered ones
+	@$(BIN)/pytest -s tests/stress/incident
+
 pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
 	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
 

@@ -1,0 +1,17 @@
+"""Every surface has the numbers of plain SQL, in a history that exceeds each cap."""
+
+import asyncio
+
+from tests.support.incident import SMALL, fill
+from tests.support.replica import Installation
+from tests.system.incident.story import incident
+
+
+async def test_every_number_is_true_before_and_during_a_drain(installation: Installation) -> None:
+    await asyncio.to_thread(fill, installation.dsn, SMALL)
+    async with incident(installation, max_in_flight=4, patience_s=100) as it:
+        await it.check_every_number()
+        await it.check_searches()
+        await it.relay("resume billing")
+        await it.until(lambda outlook: outlook.get("ends_in_s"))
+        await it.check_the_drain()
