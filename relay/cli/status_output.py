@@ -15,7 +15,7 @@ from relay.operator.status.sleep import Asleep
 from relay.operator.status.snapshot import DestinationStatus, Status, WaitingLane
 from relay.operator.status.traffic import Traffic
 from relay.rules.diagnosis import endpoint_counts
-from relay.rules.diagnosis.backlog import Outlook
+from relay.rules.diagnosis.backlog import Outlook, notable
 from relay.rules.diagnosis.destination_condition import FOR_VISIT
 from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped
@@ -60,9 +60,7 @@ def _backlog_lines(status: Status) -> list[str]:
     outlooks = {each.name: each.outlook for each in status.destinations}
     outlooks[ALL_ENDPOINTS] = status.endpoints.outlook if status.endpoints else None
     rows = [
-        (name, str(each.jobs), duration(each.late_s or 0.0), each.sentence)
-        for name, each in outlooks.items()
-        if each and each.is_notable
+        (name, str(each.jobs), duration(each.late_s or 0.0), each.sentence) for name, each in notable(outlooks).items()
     ]
     lines = ["", *table([("BACKLOG", "JOBS", "LATE", "TREND"), *rows])] if rows else []
     if status.counted_at and (rows or status.has_large_numbers):

@@ -313,7 +313,8 @@ def corrected(each: DestinationStatus, count: Count | None) -> DestinationStatus
     if each.unfinished == each.scheduled and own.unfinished != own.scheduled:
         own = Counted()  # the late jobs were delivered since the count
     is_sending = each.remark is None and each.failing_since is None
-    return replace(each, outlook=outlook(own, each.unfinished, is_sending=is_sending))
+    attempt_s = each.last_5_min.p50_s if each.last_5_min else None
+    return replace(each, outlook=outlook(own, each.unfinished, is_sending=is_sending, attempt_s=attempt_s))
 
 
 def what_to_count(listing: Listing | None, *, cap: int, running: bool) -> Parameters:

@@ -93,11 +93,6 @@ class Outlook:
     busy_entities: int
 
     @property
-    def is_notable(self) -> bool:
-        """Whether it is more than the usual work in progress."""
-        return (self.late_s or 0.0) >= _NOTABLE_S
-
-    @property
     def trend(self) -> str:
         """How the backlog changes, and when it will be gone."""
         if self.overdue_s is None:
@@ -121,6 +116,12 @@ class Outlook:
         return f"{self.trend}; the end depends on {entities}, so more replicas would not help"
 
 
+def notable(outlooks: Mapping[str, Outlook | None]) -> dict[str, Outlook]:
+    """Returns the backlogs that are more than the usual work in progress, the largest first."""
+    late = [(name, each) for name, each in outlooks.items() if each and (each.late_s or 0.0) >= _NOTABLE_S]
+    return dict(sorted(late, key=lambda named: -named[1].jobs))
+
+
 def few(lengths: Sequence[int]) -> Sequence[int]:
     """Returns the lengths of the busy lanes, or nothing if there are too many to decide the end."""
     return lengths if len(lengths) <= _FEW else ()
@@ -138,16 +139,34 @@ def remembered(points: Sequence[Point], new: Point) -> list[Point]:
     return kept if kept and new.at_s - kept[-1].at_s < _SHORTEST_S else [*kept, new]
 
 
-def outlook(count: Counted, jobs: int, *, is_sending: bool) -> Outlook:
-    """Returns the outlook of a destination. Unless it `is_sending`, something other than its entities holds it up."""
+def outlook(count: Counted, jobs: int, *, is_sending: bool, attempt_s: float | None = None) -> Outlook:
+    """Returns the outlook of a destination whose attempts usually take `attempt_s`.
+
+    Unless it `is_sending`, something other than its entities holds it up.
+    """
     together_s = _gone_in_s(count.sendable, count.change_per_s)
-    alone_s = _gone_in_s(count.longest, count.longest_change_per_s) if count.busy else None
+    alone_s = _longest_gone_in_s(count, attempt_s) if count.busy else None
     ends_in_s = together_s
     decide = 2 * sum(count.busy) > count.sendable
     if together_s is not None and alone_s is not None:
         ends_in_s, decide = max(together_s, alone_s), decide or alone_s > together_s
     busy = len(count.busy) if decide and is_sending else 0
     return Outlook(jobs, count.late_s, count.overdue_s, count.change_per_s, ends_in_s, busy)
+
+
+def _longest_gone_in_s(count: Counted, attempt_s: float | None) -> float | None:
+    """Returns the time that the longest lane needs.
+
+    While other jobs take the slots, each job of a lane queues behind them. Its present pace would then give days for
+    what takes minutes once they are gone.
+    """
+    at_this_pace_s = _gone_in_s(count.longest, count.longest_change_per_s)
+    others_s = _gone_in_s(count.sendable - sum(count.busy), count.change_per_s)
+    of_busy_per_s = len(count.busy) * (count.longest_change_per_s or 0.0)
+    if others_s is None or attempt_s is None or (count.change_per_s or 0.0) >= 2 * of_busy_per_s:
+        return at_this_pace_s
+    afterwards_s = others_s + count.longest * attempt_s
+    return min(afterwards_s, at_this_pace_s or afterwards_s)
 
 
 def _gone_in_s(jobs: int, change_per_s: float | None) -> float | None:

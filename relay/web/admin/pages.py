@@ -18,6 +18,7 @@ from relay.operator.jobs.listing import WAITING
 from relay.operator.jobs.tail import WIDTH
 from relay.operator.status.snapshot import Forecast
 from relay.operator.status.traffic import PERIODS
+from relay.rules.diagnosis.backlog import notable
 from relay.web.admin.access import Session
 from relay.web.admin.find import meanings
 from relay.web.admin.findings import codes_by_destination, troubled_first
@@ -82,7 +83,7 @@ class OutboxPages(Pages):
             "overview.html",
             overview=overview,
             destinations=destinations,
-            backlogs={name: each for name, each in outlooks.items() if each and each.is_notable},
+            backlogs=notable(outlooks),
             codes=codes_by_destination(overview.findings),
             steps=steps,
         )

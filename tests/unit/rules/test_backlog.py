@@ -32,6 +32,16 @@ def test_the_outlook_says_how_the_backlog_changes(count: Counted, sentence: str)
     assert outlook(count, 60_000, is_sending=True).sentence == sentence
 
 
+def test_a_busy_entity_is_expected_to_speed_up_when_the_other_jobs_are_gone() -> None:
+    starved = replace(DRAINS, longest=10_000, busy=[10_000], longest_change_per_s=-0.01)
+    assert outlook(starved, 60_000, is_sending=True, attempt_s=0.1).ends_in_s == 500 + 1_000
+
+
+def test_a_busy_entity_that_is_alone_keeps_its_pace() -> None:
+    alone = replace(DRAINS, longest=60_000, busy=[60_000], change_per_s=-2.0, longest_change_per_s=-2.0)
+    assert outlook(alone, 60_000, is_sending=True, attempt_s=0.1).ends_in_s == 30_000
+
+
 def test_entities_do_not_decide_the_end_of_a_destination_that_is_held_back() -> None:
     assert outlook(BUSY, 60_000, is_sending=False).busy_entities == 0
 
