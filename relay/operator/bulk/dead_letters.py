@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Unpack
 
+from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.operator.bulk.batches import Bulk, How, discard_jobs, make_due
 from relay.operator.jobs.endpoint_labels import labelled
@@ -53,13 +54,16 @@ class DeadLetters(Bulk):
     async def page(self, selection: Selection, *, after: Position | None, most: int, behind_cap: int) -> Page:
         """Returns at most `most` of the selected dead letters after a position.
 
-        Counts the jobs behind each, up to `behind_cap`. To bound the cost, one statement scans a limited number of dead
-        letters. So a page can be short, or even empty, before the last one.
+        Counts the jobs behind each, up to `behind_cap`. Only the last page is short, and it can be empty.
         """
         selection, time_range = await resolve_range(self._database, selection)
         pinned = await self.pin(selection)
         destination, job_id = after or (pinned.first_destination, 0)
-        found, following = await self._scan(_walk(pinned, IndexPosition(job_id, destination), most=most))
+        found = list[JobSummary]()
+        following: IndexPosition | None = IndexPosition(job_id, destination)
+        while following is not None and len(found) < most:
+            more, following = await self._scan(_walk(pinned, following, most=most - len(found)))
+            found += more
         jobs = await self._listed(found, behind_cap)
         return Page(jobs, following and (str(following.after_destination), following.after_id), time_range)
 
@@ -93,6 +97,9 @@ class DeadLetters(Bulk):
         parameters = {"verb": "discard", "statuses": ["dead"], "actor": self._actor, "why": how.get("why")}
         act = partial(discard_jobs, self._database, parameters)
         return await self._change(selection, Report("discard", how.get("dry_run", False)), accepted, act, how)
+
+    def _countable(self, pinned: Selection) -> Parameters | None:
+        return None if pinned.discard_reason else {"kind": "dead", "without_endpoints": leaves_out_endpoints(pinned)}
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         if pinned.discard_reason is not None:

@@ -29,7 +29,7 @@ class CaptureList:
         return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
 
 
-def about_faulty_jobs(jobs: int, *, cap: int) -> Advice:
+def about_faulty_jobs(jobs: int, *, cap: int | None) -> Advice:
     """Returns what to do about so many jobs at the destination capture-fault."""
     return Advice(
         f"{FAULT_DESTINATION} has {counted(jobs, 'job', cap=cap)} of rows whose key or tenant is unusable, that "

@@ -9,7 +9,6 @@ from relay.model.capture import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
 from relay.operator.capture.listing import about_faulty_jobs
 from relay.operator.findings.facts import Facts
-from relay.operator.findings.of_destination import STUCK_S
 from relay.operator.status.snapshot import Status
 from relay.text.counts import counted, some_of
 from relay.text.sentences import Advice
@@ -61,7 +60,7 @@ def _reported(facts: Facts) -> Iterator[Finding]:
 
 
 def _unrouted(status: Status, facts: Facts) -> Finding:
-    jobs = counted(status.unrouted, "unrouted job", cap=status.cap)
+    jobs = counted(status.unrouted, "unrouted job", cap=0 if status.unrouted_more else None)
     cause = f"{jobs}, the first with the topic {facts.unrouted_topic}" if facts.unrouted_topic else jobs
     remedy = (
         "add the topic to a destination, and run `relay sync` and `relay route`; or give them up with "
@@ -76,7 +75,8 @@ def _captures(status: Status, facts: Facts) -> Iterator[Finding]:
     for each in status.destinations:
         if each.name == FAULT_DESTINATION and not each.registered and (jobs := each.due + each.later):
             since = facts.before(each.oldest_due_age_s or 0.0)
-            yield _advised("capture_rows_unusable", "captures", about_faulty_jobs(jobs, cap=status.cap), since)
+            advice = about_faulty_jobs(jobs, cap=each.cap_of("due", "later"))
+            yield _advised("capture_rows_unusable", "captures", advice, since)
 
 
 def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
@@ -88,9 +88,8 @@ def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
         yield finding("proxy_down", "endpoints", endpoints.proxy_down, remedy)
     if isinstance(endpoints.outage, Advice):
         yield _advised("endpoints_failing", "endpoints", endpoints.outage)
-    is_late = facts.age_s(facts.endpoints_due_since) >= STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
     is_unusable = any(each.code == "endpoints_unusable" for reported in facts.reported.values() for each in reported)
-    if is_late and status.is_served and endpoints.last_5_min is None and not (endpoints.proxy_down or is_unusable):
+    if facts.endpoints_due_since and status.is_served and not (endpoints.proxy_down or is_unusable):
         cause = "jobs of healthy endpoints are due, but no endpoint has got a request for 5 minutes"
         remedy = "start replicas whose configuration has the section endpoints; if they have it, their log says why"
         yield finding("endpoints_overdue", "endpoints", cause, remedy, facts.endpoints_due_since)

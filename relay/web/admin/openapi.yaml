@@ -70,8 +70,8 @@ paths:
       operationId: listDead
       summary: Dead letters, by destination and id
       description: >-
-        One request scans at most 1,000 dead letters, so a page can be short, or even empty, before the last one.
-        Continue until `after` is null. The dead jobs of endpoints are listed only with `tenant` or `destination`.
+        Continue until `after` is null; the last page can be empty.
+        The dead jobs of endpoints are listed only with `tenant` or `destination`.
       parameters:
         - &destinations
           name: destination
@@ -81,9 +81,10 @@ paths:
         - &tenant {name: tenant, in: query, description: Only jobs of this tenant., schema: {type: string}}
         - &topic {name: topic, in: query, description: 'A topic, or a pattern such as `order.*`.', schema: {type: string}}
         - &entity {name: entity, in: query, schema: {type: string}}
-        - {name: since, in: query, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
-        - {name: until, in: query, description: 'Died until, in the same formats. A date includes its day.', schema: {type: string}}
+        - &died_since {name: since, in: query, description: 'Died since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
+        - &died_until {name: until, in: query, description: 'Died until, in the same formats. A date includes its day.', schema: {type: string}}
         - &error {name: error, in: query, description: 'Part of the last error, in upper or lower case.', schema: {type: string}}
+        - &exact_error {name: exact_error, in: query, description: 'The whole last error, as a group has it.', schema: {type: string}}
         - &limit {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100, default: 50}}
         - {name: after, in: query, description: '`after` of the previous page.', schema: {type: string}}
       returns:
@@ -92,6 +93,13 @@ paths:
           letters: {type: array, items: {$ref: '#/components/schemas/JobSummary'}}
           after: {type: [string, 'null'], description: The position of the next page; null after the last one.}
           range: {anyOf: [{$ref: '#/components/schemas/TimeRange'}, {type: 'null'}]}
+  /v1/dead/groups:
+    get:
+      operationId: listDeadGroups
+      summary: Dead letters by destination, topic and last error, the largest group first
+      description: To change a group, list it with its `destination`, `topic` and `exact_error`, and pass the ids.
+      parameters: [*destinations, *tenant, *topic, *entity, *died_since, *died_until, *error, *exact_error, *limit]
+      returns: DeadGroups
   /v1/dead/redrive:
     post:
       operationId: redrive
@@ -131,8 +139,9 @@ paths:
       summary: Jobs in any status
       description: >-
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
-        destination, entity and id. One request examines at most 10,000 jobs (2,500 with `error` or `tenant`), or twice
-        as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
+        destination, entity and id. With a `status` other than done and discarded, the search goes on until the page is
+        full. Otherwise, or with `sort` or `payload`, one request examines at most 10,000 jobs (2,500 with `error` or
+        `tenant`), or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
         until `cursor` is null.
       parameters:
         - name: status
@@ -146,10 +155,11 @@ paths:
         - {name: since, in: query, description: 'Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.', schema: {type: string}}
         - {name: until, in: query, description: 'Inserted until, in the same formats. A date includes its day.', schema: {type: string}}
         - *error
+        - *exact_error
         - name: key
           in: query
           description: >-
-            An idempotency key. It is searched among the newest 2,000 jobs, and 2,000 jobs in each status but done and
+            An idempotency key. It is searched among the newest 2,000 jobs, and all jobs that are neither done nor
             discarded; `complete` is false if there are more. Deprecated: if the search finds nothing, and neither
             another filter nor `sort` is given, the job with this id is returned. Use `/v1/jobs/{id}` for that.
           schema: {type: string}

@@ -18,6 +18,7 @@ from relay.operator.jobs.listing import WAITING
 from relay.operator.jobs.tail import WIDTH
 from relay.operator.status.snapshot import Forecast
 from relay.operator.status.traffic import PERIODS
+from relay.rules.diagnosis.backlog import notable
 from relay.web.admin.access import Session
 from relay.web.admin.find import meanings
 from relay.web.admin.findings import codes_by_destination, troubled_first
@@ -38,6 +39,8 @@ from relay.web.admin.params import (
 from relay.web.admin.templating import Pages, Templating
 
 _SHOWN = 50
+# The first page of a search comes at once. Each request that continues it examines so many pages of the history.
+_PAGES = 20
 _SHOWN_BYTES = 65_536
 _SHOWN_ATTEMPTS = 100
 _ATTEMPT_FILTERS = ("destination", "entity")
@@ -52,6 +55,7 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
         guard.get("/", pages.overview),
         guard.get("/destinations/{name}", pages.destination, query=("period",)),
         guard.get("/dead", pages.dead, query=(*FILTERS, "after")),
+        guard.get("/dead/groups", pages.dead_groups, query=FILTERS),
         guard.get("/jobs", pages.jobs, query=(*JOB_FILTERS, "q", "cursor")),
         guard.get("/jobs/{id}", pages.job),
         guard.get("/attempts", pages.attempts, query=_ATTEMPT_FILTERS),
@@ -72,11 +76,14 @@ class OutboxPages(Pages):
         overview = await self._service.overview()
         steps = await self._service.traffic("1h")
         destinations = troubled_first(overview.destinations, overview.findings)
+        outlooks = {each.status.name: each.status.outlook for each in destinations}
+        outlooks[ALL_ENDPOINTS] = overview.endpoints.outlook if overview.endpoints else None
         return self._templating.page(
             session,
             "overview.html",
             overview=overview,
             destinations=destinations,
+            backlogs=notable(outlooks),
             codes=codes_by_destination(overview.findings),
             steps=steps,
         )
@@ -94,7 +101,7 @@ class OutboxPages(Pages):
             session,
             "destination.html",
             each=found[0],
-            cap=overview.cap,
+            counted_at=overview.counted_at,
             findings=[each for each in overview.findings if each.destination == name or each.code in STOP_ALL],
             codes=codes_by_destination(overview.findings),
             period=period,
@@ -122,6 +129,15 @@ class OutboxPages(Pages):
             query=urlencode(filters),
         )
 
+    async def dead_groups(self, request: Request, session: Session) -> Response:
+        """Shows the matching dead letters by destination, topic and error."""
+        filters = filters_in(request.query_params)
+        selected = selection(filters)
+        found = await self._service.dead_groups(selected, most=_SHOWN)
+        return self._templating.page(
+            session, "dead_groups.html", filters=filters, found=found, without_endpoints=leaves_out_endpoints(selected)
+        )
+
     async def jobs(self, request: Request, session: Session) -> Response:
         """Shows a page of jobs that match the filters, or leads to what the search field `q` asks for."""
         query = request.query_params
@@ -131,7 +147,8 @@ class OutboxPages(Pages):
             # Deliveries to the healthy endpoints would fill the first pages, and hide the few jobs that wait.
             return self._guard.redirect(jobs_path(status=WAITING, destination=ALL_ENDPOINTS))
         filters = filters_in(query, JOB_FILTERS)
-        page = await self._service.jobs(filters, session.role, after=cursor(query), most=_SHOWN)
+        after = cursor(query)
+        page = await self._service.jobs(filters, session.role, after=after, most=_SHOWN, pages=_PAGES if after else 1)
         shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
         following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
         return self._templating.page(

@@ -2,7 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Literal, NamedTuple
+from datetime import datetime
+from typing import Any, Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
 
@@ -25,6 +26,7 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.history.replays import Replays
+from relay.operator.jobs.dead_groups import DeadGroups, dead_groups
 from relay.operator.jobs.listing import (
     DUE_FILTERS,
     SORTS,
@@ -35,6 +37,7 @@ from relay.operator.jobs.listing import (
     count_jobs,
     list_jobs,
 )
+from relay.operator.jobs.search import has_index, search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import Cancelled, JobDetails, Jobs, with_request, without_responses
 from relay.operator.jobs.tail import EndedAttempt, newest
@@ -75,7 +78,7 @@ CHANGES: dict[Verb, Change] = {
 
 # How many jobs one request may change.
 MOST_AT_ONCE = 1_000
-# How many rows of each index a search by key scans.
+# How many of the newest jobs a search by key scans.
 REACH = 2_000
 # How many entries of the audit log are shown.
 OPERATIONS = 100
@@ -85,7 +88,10 @@ OFFERED = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """A snapshot of the outbox, taken by the replica `here`. A count of `cap` means "or more".
+    """A snapshot of the outbox, taken by the replica `here`.
+
+    Where the unfinished or the dead jobs reach `cap`, their numbers are from the full count at `counted_at`, like each
+    `outlook`. Without one they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind` always does.
 
     `findings` say why jobs do not arrive, the worst first.
 
@@ -103,6 +109,8 @@ class Overview:
     endpoints: EndpointSummary | None = None
     asleep: Asleep | None = None
     findings: list[Finding] = field(default_factory=list)
+    counted_at: datetime | None = None
+    unrouted_more: bool = False
 
     @property
     def is_served(self) -> bool:
@@ -170,6 +178,8 @@ class AdminService:
             status.endpoints,
             status.asleep,
             [each.in_database(self.name) for each in status.findings],
+            status.counted_at,
+            status.unrouted_more,
         )
 
     async def sampled_jobs(self) -> frozenset[int]:
@@ -188,6 +198,10 @@ class AdminService:
     async def dead_letters(self, selection: Selection, *, after: Position | None, most: int) -> Page:
         """Returns some of the selected dead letters; see `DeadLetters.page`."""
         return await self._dead_letters().page(selection, after=after, most=most, behind_cap=BEHIND_CAP)
+
+    async def dead_groups(self, selection: Selection, *, most: int) -> DeadGroups:
+        """Returns the largest groups of the selected dead letters."""
+        return await dead_groups(self._database, selection, most=most)
 
     async def matching(self, verb: Verb, filters: Mapping[str, str], role: Role | None) -> tuple[list[int], bool]:
         """Returns the ids of the first MOST_AT_ONCE jobs to change, and whether there may be more.
@@ -212,20 +226,27 @@ class AdminService:
         after: IndexPosition | None,
         most: int,
         without_endpoints: bool = False,
+        pages: int = 1,
     ) -> JobPage:
-        """Returns some of the jobs that match the filters in JOB_FILTERS."""
+        """Returns some of the jobs that match the filters in JOB_FILTERS.
+
+        A search of the history or of payloads stops after so many `pages`. Any other goes on to its end.
+        """
         if "payload" in filters and not self.shows_payloads(role):
             raise HTTPException(403, "the viewer token does not show payloads")
         if "payload" in filters and "since" not in filters:
             raise HTTPException(400, "payload: give a time range with since")
-        how = {name: chosen(filters, name, known) for name, known in (("status", STATUS_FILTERS), ("sort", SORTS))}
-        texts = {name: filters.get(name) for name in ("key", "payload")}
+        how: dict[str, Any] = {
+            name: chosen(filters, name, known) for name, known in (("status", STATUS_FILTERS), ("sort", SORTS))
+        }
+        texts: dict[str, Any] = {name: filters.get(name) for name in ("key", "payload")}
         due = chosen(filters, "due", DUE_FILTERS)
         selected = replace(selection(filters), without_endpoints=without_endpoints)
+        limit = None if has_index(how["status"]) and not (texts["payload"] or how["sort"]) else pages
         try:
             with traced_to(filters.items):
-                return await list_jobs(
-                    self._database, selected, most=most, after=after, reach=REACH, due=due, **how, **texts
+                return await search(
+                    self._database, selected, most=most, pages=limit, after=after, reach=REACH, due=due, **how, **texts
                 )
         except INVALID_VALUES as error:
             if after is None:

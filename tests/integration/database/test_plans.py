@@ -18,6 +18,7 @@ from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
+from relay.operator.jobs.selection import Selection
 from tests.integration.database.backlog import fill, fill_unseen, freeze
 from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
@@ -32,7 +33,8 @@ SCAN: Parameters = {
     "max_age_s": None,
 }  # fmt: skip
 MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
-LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None}
+LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None, "late_ids": [1]}
+NAMED: Parameters = {"destinations": list(DESTINATIONS), "failing_ids": [1], "death_ids": [1]}
 EARLIER: Parameters = {
     "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
 }  # fmt: skip
@@ -233,7 +235,8 @@ CASES = {
     "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
-    "finding_jobs": given("finding_jobs", {"destinations": list(DESTINATIONS), "cap": 10, "running": True}, extra=400),
+    "finding_jobs": given("finding_jobs", {**NAMED, "cap": 10, "running": True}, extra=400),
+    "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),
     "table_use": given("table_use", {"vacuumed_at": SCAN["after"]}),
@@ -265,7 +268,6 @@ CASES = {
     "erase_attempts": Case("erase_attempts", one_of_each),
     "lane_of": Case("lane_of", one_blocked),
     "discard": Case("discard", discard_one),
-    "find": given("find", {"key": "nobody has it", "cap": 10, "most": 10}),
     "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
     "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
     "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
@@ -390,6 +392,45 @@ def test_a_full_pass_reads_the_indexes_of_unfinished_jobs(large: Planner, mode: 
     with large.knowing(statistics):
         plan = large.explain("unfinished_ids", {"limit": 10}, mode)
     assert (indexes(plan), scanned(plan)) == (named_indexes("unfinished_ids"), set())
+
+
+COUNTS: dict[str, Parameters] = {
+    "backlog_count": {"most": 10**7, "busy_from": 100},
+    "count_selected": {**Selection().filters, "error": None, "max_ages_s": "{}", "kind": "waiting"},
+}
+
+
+@pytest.mark.parametrize("name", COUNTS)
+@knowledge
+def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, name: str, statistics: Statistics) -> None:
+    [[pages]] = large.fetch("SELECT pg_total_relation_size('outbox.job') / 8192")
+    with large.knowing(statistics):
+        large.explain("backlog_settings", {"timeout": None}, "generic", analyze=True)
+        plan = large.explain(name, COUNTS[name], "generic", analyze=True)
+    assert "job" not in scanned(plan)
+    assert "job_pkey" not in indexes(plan)
+    assert buffers(plan) <= pages
+
+
+SEARCHES: dict[str, Parameters] = {
+    "find": {"key": "nobody has it", "cap": 10, "most": 10},
+    "entity_jobs": {"entity_key": "e19", "walk": "newest", "after_id": 2**62, "width": 10, "finished": False},
+    "dead_groups": {**Selection().filters, "error": None, "most": 10},
+}
+
+
+@pytest.mark.parametrize("name", SEARCHES)
+@modes
+@knowledge
+def test_a_search_of_all_unfinished_jobs_reads_their_indexes(
+    large: Planner, name: str, mode: Mode, statistics: Statistics
+) -> None:
+    with large.knowing(statistics):
+        plan = large.explain(name, SEARCHES[name], mode)
+    assert "job" not in scanned(plan)
+    used = {index for index in indexes(plan) if index.startswith("job_")}
+    assert used
+    assert used <= named_indexes(name)
 
 
 def test_the_longest_wait_reads_few_pages(large: Planner) -> None:
