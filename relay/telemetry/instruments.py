@@ -297,6 +297,22 @@ INSTRUMENTS = (
     _slots("relay.slots.limit", "Maximum number of requests in flight: max_in_flight.", lambda s: s.limit),
     Instrument(
         kind="gauge",
+        name="relay.slots.learned",
+        unit="{slot}",
+        labels=_DESTINATION,
+        meaning="Requests that this replica sends at once to a full receiver; absent while it has learned no limit.",
+        values=lambda s: [((each.destination,), each.learned.at_once) for each in s.slots() if each.learned],
+    ),
+    Instrument(
+        kind="gauge",
+        name="relay.rate.learned",
+        unit="{request}",
+        labels=_DESTINATION,
+        meaning="Requests that this replica sends in a second to a full receiver; absent likewise.",
+        values=lambda s: [((each.destination,), each.learned.per_s) for each in s.slots() if each.learned],
+    ),
+    Instrument(
+        kind="gauge",
         name="relay.breaker.state",
         unit="",
         labels=_REASON,

@@ -8,6 +8,7 @@ from typing import Any, Literal, TypeVar
 
 from relay.config.endpoint_input import checked_filter, shown_filter
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
+from relay.model.destination import Learned
 from relay.model.endpoint import Credentials, EndpointState
 from relay.operator.endpoints import sealing
 from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
@@ -27,7 +28,8 @@ class Endpoint:
     copied for it between `missed_from` and `missed_until`. `waiting` and `dead` count jobs up to 1,000. `blocking_job`
     is the first dead job that blocks its entity. `filter` is null if the stored one is invalid. `filter_text` has it
     as JSON text in either case, for clients whose parser rounds numbers. If the relay has disabled it, it still gets
-    new jobs until `collects_until`.
+    new jobs until `collects_until`. While it `sifts`, it fails, but still gets the jobs that were not tried yet. While
+    it is full, `learned` is what each replica sends to it.
     """
 
     name: str
@@ -57,6 +59,8 @@ class Endpoint:
     next_try_at: datetime | None
     collects_until: datetime | None
     why: str
+    sifts: bool = False
+    learned: Learned | None = None
 
 
 _Shown = TypeVar("_Shown", bound=Endpoint)
@@ -119,4 +123,5 @@ def _endpoint(scope: Scope, found: EndpointRow, *, with_url: bool) -> Endpoint:
         filter_text=shown_filter(row.filter) or None,
         next_try_at=endpoint_explanation.next_try_at(condition),
         why=why,
+        learned=condition.learned if endpoint_explanation.is_full(condition) else None,
     )

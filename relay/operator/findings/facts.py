@@ -63,6 +63,14 @@ class NamedJobs:
 
 
 @dataclass(frozen=True, slots=True)
+class FailingTopics:
+    """The topics of a destination's waiting retries, and when it last delivered another; see finding_topics.sql."""
+
+    topics: Sequence[str] = ()
+    other_at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
     """What the rules of the findings read. The first four fields and the last two come from finding_outbox.sql."""
 
@@ -85,6 +93,7 @@ class Facts:
     counted: Mapping[str, Counted]
     visited_at: datetime | None = None
     visit_s: float | None = None
+    failing_topics: Mapping[str, FailingTopics] = field(default_factory=dict)
 
     def age_s(self, at: datetime | None) -> float:
         """The seconds since a time; 0 for None."""

@@ -5,7 +5,7 @@ from datetime import datetime
 
 from relay.model.capture import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
-from relay.operator.findings.facts import Facts, NamedJobs
+from relay.operator.findings.facts import Facts, FailingTopics, NamedJobs
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, obstacle
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
@@ -19,12 +19,13 @@ from relay.text.times import duration, instant
 LATE_S = 60.0
 #: For how long a single job may fail or hold up its entity while others are delivered.
 STUCK_S = 300.0
-# This many failures count as a problem: of one job, or of several jobs without a delivery since.
-_SEVERAL = 3
+#: This many failures count as a problem: of one job, or of several jobs without a delivery since.
+SEVERAL = 3
 # While other jobs are delivered, failures count if 5 minutes have this many, and this share of the attempts.
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
 _SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
+_FULL = "give the receiver more capacity, or wait; more replicas or a higher `max_in_flight` would not help"
 _ONE_BY_ONE = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
 _IDLE = "none is being sent; unless a rate limit is that low, the log and /readyz of the replicas say why"
 _ASLEEP = "the database sleeps while they wait for a limit; raise that of the destination, or `database.max_awake`"
@@ -57,6 +58,7 @@ class _Rule:
         self._it, self._status, self._facts = destination, status, facts
         self._row = facts.registry.get(destination.name)
         self._jobs = facts.jobs.get(destination.name, NamedJobs())
+        self._topics = facts.failing_topics.get(destination.name, FailingTopics())
         self._name = shell_word(destination.name, "NAME")
         self._waiting = destination.due + destination.later + destination.running + destination.blocked
         self._late_s = LATE_S + (status.asleep.every_s if status.asleep else 0.0)
@@ -115,16 +117,41 @@ class _Rule:
         has_victims = waits or (not it.retired and (it.dead or it.discarded_last_hour.get("expired")))
         if not (has_victims and (is_open or (has_failed and self._is_more_than_a_retry()))):
             return None
+        if self._is_full() or self._delivers_others():
+            return None
         error = it.last_error.detail if it.last_error else row.failing_why if row else None
         cause = f"its attempts fail ({error or obstacle(it.condition) or 'with an unknown error'})"
-        then = f"`relay job retry --destination {self._name}`"
-        # While the database sleeps, and between two runs, no live row shows a breaker or a Retry-After.
-        if it.condition is not None and (it.condition.breaker != "closed" or it.condition.asleep):
-            then = f"`relay resume {self._name} --now` and {then}"
+        if self._topics.topics and it.condition is not None and it.condition.sifts:
+            cause += f", so far for {self._named_topics()}; untried jobs are still sent"
+        then = self._retry_now()
         remedy = f"{remedy_for(it.last_error or error)}; test it with `relay ping {self._name}`"
         return self._found(
             "destination_failing", cause, f"{remedy}, then run {then}" if waits else remedy, it.failing_since
         )
+
+    def _retry_now(self) -> str:
+        then, condition = f"`relay job retry --destination {self._name}`", self._it.condition
+        # While the database sleeps, and between two runs, no live row shows a breaker or a Retry-After.
+        if condition is not None and (condition.breaker != "closed" or condition.asleep):
+            return f"`relay resume {self._name} --now` and {then}"
+        return then
+
+    def _is_full(self) -> bool:
+        """Whether the replicas have learned a limit, and still deliver. Their tries to send more then fail at times."""
+        it = self._it
+        return bool(it.condition and it.condition.learned) and self._facts.age_s(it.failing_since) < LATE_S
+
+    def _delivers_others(self) -> bool:
+        """Whether several jobs fail, and one of another topic was delivered lately, after they had begun to."""
+        first, other_at = self._jobs.failing_since, self._topics.other_at
+        if first is None or other_at is None or other_at <= first or self._facts.age_s(other_at) >= STUCK_S:
+            return False
+        condition = self._it.condition
+        return condition is None or condition.breaker == "closed" or condition.sifts or condition.asleep
+
+    def _named_topics(self) -> str:
+        topics = self._topics.topics
+        return f"the topic{'s' * (len(topics) > 1)} {some_of(topics, most=3)}"
 
     def _is_more_than_a_retry(self) -> bool:
         it, condition = self._it, self._it.condition
@@ -136,7 +163,7 @@ class _Rule:
             or it.failing_since is None  # a resume has reset it after a long outage
             or self._facts.age_s(it.failing_since) >= LATE_S
             or (condition is not None and condition.breaker == "half_open")
-            or (it.retrying >= _SEVERAL and (condition is None or condition.breaker != "held"))
+            or (it.retrying >= SEVERAL and (condition is None or condition.breaker != "held"))
         )
 
     def _is_one_job(self) -> bool:
@@ -154,9 +181,13 @@ class _Rule:
             return None
         error = jobs.failure.detail if jobs.failure else None
         share = 1 - traffic.success_ratio if traffic else 0.0
-        if traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES:
+        if self._delivers_others() and (self._it.retrying >= _MANY_FAILURES or self._it.failing_since is not None):
+            cause = f"other jobs arrive, but those of {self._named_topics()} fail, such as job {jobs.failing_id}"
+        elif traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES:
+            if self._is_full():
+                return None
             cause = f"in the last 5 minutes {100 * share:.0f} % of its attempts failed, as for job {jobs.failing_id}"
-        elif self._facts.age_s(jobs.failing_since) >= (LATE_S if (jobs.failing_attempts or 0) >= _SEVERAL else STUCK_S):
+        elif self._facts.age_s(jobs.failing_since) >= (LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S):
             cause = f"job {jobs.failing_id} has failed {counted(jobs.failing_attempts or 1, 'time')}"
         else:
             return None
@@ -165,7 +196,7 @@ class _Rule:
             cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
         remedy = (
             f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; then run "
-            f"`relay job retry --destination {self._name}`"
+            f"{self._retry_now()}"
         )
         return self._found("jobs_failing", cause, remedy, jobs.failing_since)
 
@@ -197,6 +228,8 @@ class _Rule:
 
     def _against_lateness(self) -> str:
         condition = self._it.condition
+        if self._is_full() and not (condition and condition.limit):
+            return _FULL
         if condition is not None and condition.breaker != "closed":
             return f"wait for the receiver, or end that wait with `relay resume {self._name} --now`"
         # The database does not record whether its visits are runs, nor their time limit.

@@ -14,7 +14,7 @@ from relay.model.finding import Finding, worst_first
 from relay.operator.capture.listing import captures_with_faults
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
-from relay.operator.findings.facts import Expected, Facts, NamedJobs, Registration
+from relay.operator.findings.facts import Expected, Facts, FailingTopics, NamedJobs, Registration
 from relay.operator.status.backlog import Count
 from relay.operator.status.snapshot import Status, status_and_count
 from relay.rules.diagnosis.backlog import Counted
@@ -77,6 +77,7 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
         Facts,
         endpoints_due_since=await _endpoints_due_since(database, status),
         counted=count.counts if count and count.complete else {},
+        failing_topics=await _failing_topics(database, status),
         expected=expected,
         registry=registered,
         unregistered=frozenset(wanted - registered.keys()),
@@ -87,6 +88,13 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
         table_problems=await _table_problems(database),
         reported={row.replica: received(row.findings) for row in reported},
     )
+
+
+async def _failing_topics(database: Database, status: Status) -> dict[str, FailingTopics]:
+    if not (names := [each.name for each in status.destinations if each.retrying >= of_destination.SEVERAL]):
+        return {}
+    [rows] = await database.transact(("finding_topics", {"destinations": names}))
+    return {row.name: row.into(FailingTopics) for row in rows}
 
 
 async def _endpoints_due_since(database: Database, status: Status) -> datetime | None:

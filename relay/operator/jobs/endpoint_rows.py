@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
+from relay.model.destination import Learned
 from relay.rules.diagnosis.endpoint_explanation import EndpointCondition
 
 
@@ -16,7 +17,9 @@ class EndpointRow(NamedTuple):
     @property
     def condition(self) -> EndpointCondition:
         """The fields of the row that decide whether the endpoint gets requests."""
-        return self.public.into(EndpointCondition, sealed=(self.private or self.public).sealed)
+        row = self.public
+        learned = Learned(row.learned_at_once, round(row.learned_per_s, 1)) if row.learned_at_once else None
+        return row.into(EndpointCondition, sealed=(self.private or row).sealed, learned=learned)
 
 
 async def endpoint_rows(

@@ -6,6 +6,8 @@ from datetime import UTC, datetime
 from typing import Any, Literal
 
 from relay.model.claim import Limit
+from relay.model.destination import Learned
+from relay.text.counts import counted
 from relay.text.times import duration
 
 Breaker = Literal["closed", "half_open", "open", "held"]
@@ -18,6 +20,8 @@ _LIMITS: Mapping[Limit, str] = {
 }
 #: What a due job does in a database that sleeps.
 FOR_VISIT = "waits for the next visit, or a wake request"
+# A full receiver opens a breaker or asks for a wait now and then. Such waits are shorter than this.
+_BRIEF_S = 5.0
 _WORST_LAST: tuple[Breaker, ...] = ("closed", "half_open", "open", "held")
 
 
@@ -38,7 +42,8 @@ class Condition:
     `breaker` is the worst state of their circuit breakers, and `affected` replicas have it. The first of these sends
     its next request in `wait_s`. `error` is their newest of the last 10 minutes.
     Due jobs wait for the `limit`, if there is one. If it is `asleep`, no replica is
-    connected, but one that has the destination visits the database.
+    connected, but one that has the destination visits the database. If it `sifts`, jobs that were not tried yet are
+    still sent. `learned` is the sum of the limits that the replicas have learned from a full receiver.
     """
 
     replicas: int = 0
@@ -48,6 +53,8 @@ class Condition:
     error: LastError | None = None
     limit: Limit | None = None
     asleep: bool = False
+    sifts: bool = False
+    learned: Learned | None = None
 
 
 def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: float) -> Condition:
@@ -56,6 +63,8 @@ def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: f
     worst = max(breakers, default=0)
     affected = [state for state, breaker in zip(states, breakers, strict=True) if breaker == worst > 0]
     newest = max((state["error"] for state in states if "error" in state), key=lambda error: error["at"], default=None)
+    limits = [Learned(**state["learned"]) for state in states if "learned" in state]
+    learned = Learned(sum(each.at_once for each in limits), round(sum(each.per_s for each in limits), 1))
     return Condition(
         replicas,
         _WORST_LAST[worst],
@@ -64,7 +73,15 @@ def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: f
         newest
         and LastError(datetime.fromtimestamp(newest["at"], UTC), newest["class"], newest["detail"], newest["trace_id"]),
         next((state[key] for key in ("short_of", "limit") for state in states if key in state), None),
+        sifts=any("sifts" in state for state in affected),
+        learned=learned if limits else None,
     )
+
+
+def allowance(learned: Learned) -> str:
+    """Returns a learned limit as `at most 8 requests at once and 80 a second`."""
+    rate = f"{learned.per_s:,.0f}" if learned.per_s >= 10 else f"{learned.per_s:.2g}"
+    return f"at most {counted(learned.at_once, 'request')} at once and {rate} a second"
 
 
 def obstacle(condition: Condition | None) -> str | None:
@@ -79,6 +96,10 @@ def obstacle(condition: Condition | None) -> str | None:
     where = f" at {condition.affected} of {condition.replicas} replicas" if condition.replicas > 1 else ""
     error = f" ({condition.error.detail})" if condition.error else ""
     limited = f"limited: {_LIMITS[condition.limit]}" if condition.limit else None
+    if condition.sifts:
+        return f"circuit open{where}{error}; untried jobs are still sent, and retries wait for a probe"
+    if condition.learned and not limited and (condition.affected < condition.replicas or condition.wait_s < _BRIEF_S):
+        return f"limited: the receiver is full, so it gets {allowance(condition.learned)}"
     match condition.breaker:
         case "open":
             return f"circuit open{where}{error}; next probe {_when(condition.wait_s)}"

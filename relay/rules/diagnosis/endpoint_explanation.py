@@ -3,8 +3,12 @@
 from dataclasses import dataclass
 from datetime import datetime
 
+from relay.model.destination import Learned
 from relay.model.endpoint import EndpointState
+from relay.rules.diagnosis.destination_condition import allowance
 from relay.text.times import instant
+
+_BRIEF_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,7 +17,8 @@ class EndpointCondition:
 
     It is not `sealed` while a change made in SQL waits for a replica. `first_run_at` is the earliest due time of its
     pending jobs, and `blocking_job` the first dead job that blocks its entity. A disabled endpoint still gets new jobs
-    until `collects_until`.
+    until `collects_until`. While it `sifts`, it gets first attempts between its probes. `learned` is the limit that one
+    replica has lately learned for it.
     """
 
     state: EndpointState
@@ -30,6 +35,8 @@ class EndpointCondition:
     blocking_job: int | None
     now: datetime
     collects_until: datetime | None = None
+    sifts: bool = False
+    learned: Learned | None = None
 
 
 def next_try_at(endpoint: EndpointCondition) -> datetime | None:
@@ -58,8 +65,17 @@ def obstacle(endpoint: EndpointCondition) -> str | None:
     return _failing(endpoint) if endpoint.probing else None
 
 
+def is_full(endpoint: EndpointCondition) -> bool:
+    """Whether jobs wait for a learned limit. Tries to send more then fail at times, which is no outage."""
+    sends = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
+    is_brief = endpoint.failing_since is None or (endpoint.now - endpoint.failing_since).total_seconds() < _BRIEF_S
+    return sends and is_brief and endpoint.learned is not None and endpoint.first_run_at is not None
+
+
 def why(endpoint: EndpointCondition) -> str:
     """Returns one sentence that says what the endpoint's deliveries wait for."""
+    if is_full(endpoint) and endpoint.learned:
+        return f"the endpoint is full, so each replica sends it {allowance(endpoint.learned)}"
     if phrase := obstacle(endpoint):
         return f"the endpoint {phrase}"
     if endpoint.failing_since is not None:
@@ -77,4 +93,5 @@ def _failing(endpoint: EndpointCondition) -> str:
     reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
     at = next_try_at(endpoint)
     when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {instant(at)}"
-    return f"has been failing{since}{reason}; the next try is {when}"
+    untried = ", and jobs that were not tried yet are still sent" if endpoint.sifts else ""
+    return f"has been failing{since}{reason}; the next try is {when}{untried}"

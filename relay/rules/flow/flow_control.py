@@ -408,6 +408,7 @@ class FlowControl:
         if now_s >= self._learned.until_s:
             self._learned.lift()
             self._follow_learned(now_s)
+            self._regrow(self._max_in_flight)
         if self._closed:
             slots = self._window - self.in_flight
         else:

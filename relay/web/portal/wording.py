@@ -13,6 +13,7 @@ from relay.model.job_state import EarlierDelivery
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
+from relay.rules.diagnosis import destination_condition
 from relay.text.counts import counted
 from relay.text.times import duration
 
@@ -74,9 +75,16 @@ def endpoint_label(endpoint: Endpoint) -> Label:
     """Returns the badge of an endpoint."""
     if endpoint.state != "active":
         return Label("Paused", "warn") if endpoint.state == "paused" else Label("Disabled", "bad")
+    if endpoint.learned:
+        return Label("At its limit", "warn")
     if endpoint.fault or endpoint.failing_since:
         return Label("Failing", "bad")
     return Label("Active", "good") if endpoint.blocking_job is None else Label("Needs attention", "warn")
+
+
+def allowance(endpoint: Endpoint) -> str | None:
+    """Returns how much a full endpoint is sent."""
+    return endpoint.learned and destination_condition.allowance(endpoint.learned)
 
 
 def outcome_labels(recent: RecentOutcomes) -> list[Label]:

@@ -20,10 +20,11 @@ OUTCOME = {
     "names": [HEALTHY], "versions": [1], "delivered": [False], "answered": [False], "gone": [False], "failures": [1],
     "errors": ["500"], "waits_s": [None], "retries_s": [5.0], "failures_to_probe": 10, "probe_cap_s": 60.0,
     "failing_after_s": 60.0, "disable_after_s": 600.0, "actor": "test",
+    "erred": [True], "at_once": [None], "per_s": [None],
 }  # fmt: skip
 CASES = {
     "endpoint_newest": {**KEYS, "lookback_s": 2.0, "limit": 100},
-    "endpoint_walk": {"after": "ep", "limit": 10, "wanted": 10},
+    "endpoint_walk": {"after": "ep", "limit": 10, "wanted": 10, "sifts": True},
     "endpoint_changed": {**KEYS, "limit": 10},
     "endpoint_load": {**KEYS, "names": [BROKEN, HEALTHY], "probes": 10, "lease_s": 60.0},
     "endpoint_outcomes": OUTCOME,

@@ -45,6 +45,7 @@ VISIT: Parameters = {
     "version": "1",
     "every_s": 300.0,
     "endpoints": True,
+    "sifts": True,
     "tidy_s": 3_600.0,
     "findings": None,
 }
@@ -189,6 +190,7 @@ CASES = {
     "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
     "first_due": given("first_due", {"known": ["dead"]}),
     "newest_due": given("newest_due", {"limit": 64}, extra=WRITES),
+    "last_due": given("last_due", {"destinations": ["plain"], "retries": [True], "within_s": [1e9]}),
     "producers": given("producers", {"after_id": 0}),
     "settle, no entity": settle("plain", (done, retry)),
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
@@ -236,6 +238,7 @@ CASES = {
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
     "finding_jobs": given("finding_jobs", {**NAMED, "cap": 10, "running": True}, extra=400),
+    "finding_topics": given("finding_topics", {"destinations": ["backoff"]}, extra=400),
     "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),

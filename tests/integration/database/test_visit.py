@@ -6,7 +6,15 @@ import pytest
 
 from relay.database.statements import SQL
 
-VISIT = {"name": "r", "version": "1", "every_s": 300.0, "destinations": ["shop"], "endpoints": True, "tidy_s": 60.0}
+VISIT = {
+    "name": "r",
+    "version": "1",
+    "every_s": 300.0,
+    "destinations": ["shop"],
+    "endpoints": True,
+    "tidy_s": 60.0,
+    "sifts": True,
+}
 VISIT["findings"] = None
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 RUN = "UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'r', locked_until = now()"

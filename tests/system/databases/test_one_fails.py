@@ -1,4 +1,4 @@
-"""Failures that come from one database hold back that database. A receiver that is down gets only probes."""
+"""The failing jobs of one database hold back no other. A receiver that is down gets only probes."""
 
 import asyncio
 import math
@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from tests.support.databases import insert, origins
+from tests.support.databases import insert
 from tests.support.ports import free_port
 from tests.support.receiver import status
 from tests.system.sleep.sleepers import PATIENCE_S, SLEEPLESS, eventually
@@ -36,55 +36,30 @@ async def open_breaker(site):
     return jobs
 
 
-async def test_the_next_probe_goes_to_a_database_that_has_not_failed(site, several, mode):
+async def test_a_job_of_a_healthy_database_needs_no_probe_beside_several_that_fail(site, several, mode):
     broken = [f"broken{number}" for number in range(4)]
     await site.configure(several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode, endpoints=None)
-    usual, advance = site.receiver.answer, asyncio.Event()
+    jobs = [await site.insert(name, failures=ALWAYS) for name in broken]
+    await (await site.start()).event("breaker_opened")
 
-    async def hold_the_first_probe(arrival):
-        if len(site.receiver.arrivals) > FAILURES_TO_OPEN:
-            await advance.wait()
-        return await usual(arrival)
-
-    site.receiver.answer = hold_the_first_probe
-    for name in broken:
-        await site.insert(name, failures=ALWAYS, max_attempts=1)
-    await site.start()
-    await site.receiver.wait_for(len(broken))
-    for name in broken:
-        await site.insert(name, failures=ALWAYS)
-        await site.wake(name)
-    await site.receiver.wait_arrived(FAILURES_TO_OPEN + 1)
-    await site.insert("healthy")
-    sent = site.proxy.traffic(*site.dbnames("healthy"))
-    await site.wake("healthy")
-    if mode != SLEEPLESS:
-        await eventually(lambda: site.proxy.traffic(*site.dbnames("healthy")) > sent, "the replica has looked")
-
-    advance.set()
-
-    assert origins(await site.receiver.wait_for(FAILURES_TO_OPEN + 2))[FAILURES_TO_OPEN + 1] == "healthy"
-
-
-async def test_a_database_that_goes_on_failing_gets_only_probes_and_holds_no_other_back(site, several, mode):
-    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
-    await open_breaker(site)
-    replica = site.replicas["one"]
-    await site.deliver("healthy")
-    await replica.event("breaker_closed")
-    closed = origins(site.receiver.arrivals).index("healthy")
-    closed_s, opened = site.receiver.arrivals[closed].started, len(replica.logged("breaker_opened"))
-
-    def probes():
-        return origins(site.receiver.arrivals[closed:]).count("broken")
-
-    await eventually(lambda: probes() >= 2, "the broken database has had two probes")
-    for _ in range(10):
+    for _ in range(5):
         await site.deliver("healthy")
 
-    # The first probe may follow the success at once.
-    assert probes() <= 1 + most_probes(closed_s)
-    assert [each for each in replica.logged("breaker_opened")[opened:] if "database" not in each] == []
+    # Each success lets ten retries through, and each second of a slow machine at most one probe.
+    began_s = site.receiver.arrivals[0].started
+    assert sum(len(job.arrivals) for job in jobs) <= 6 * FAILURES_TO_OPEN + time.monotonic() - began_s
+
+
+async def test_the_log_names_a_database_that_goes_on_failing_beside_a_healthy_one(site, several, mode):
+    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
+    jobs = await open_breaker(site)
+    await site.deliver("healthy")
+    await site.replicas["one"].event("database_breaker_opened", database="broken", destination="shop")
+
+    jobs[0].failures = 0
+    await site.deliver("broken")
+
+    await site.replicas["one"].event("database_breaker_closed", database="broken", destination="shop")
 
 
 async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succeeds(site, several, mode):

@@ -102,6 +102,23 @@ async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
     await it.until(ALL_DONE)
 
 
+@way("pending", "jobs_failing")
+async def one_topic_fails_while_others_arrive(it):
+    async def answer(arrival):
+        return web.Response(status=500 if arrival.headers["Relay-Topic"] == "order.broken" else 204)
+
+    it.receiver.answer = answer
+    await it.start()
+    await it.insert(12, topic="'order.broken'")
+    await it.until("SELECT count(*) >= 12 FROM outbox.attempt")
+    await it.insert()
+    finding = yield
+    assert finding["cause"].startswith("other jobs arrive, but those of the topic order.broken fail")
+    it.receiver.answer = accept
+    await it.apply(finding, "job show", "job retry")
+    await it.until(ALL_DONE)
+
+
 @way("dead", "dead_letters")
 async def dead_letter_blocks_its_entity(it):
     it.receiver.answer = refusing("poison", 422)

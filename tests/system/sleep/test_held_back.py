@@ -29,7 +29,7 @@ class Mail:
         self._way = ""
         self._repaired = asyncio.Event()
 
-    async def configure(self, dsns, way, *, retry_after_s=3_600):
+    async def configure(self, dsns, way, *, retry_after_s=3_600, **settings):
         self._way = way
         self.receiver.answer, limits = {
             "breaker": (status(503), {}),
@@ -38,7 +38,13 @@ class Mail:
             "hanging": (self._hang, {"max_in_flight": 1}),
             "slow": (self._dawdle, {"max_in_flight": 1}),
         }[way]
-        mail = {"url": self.receiver.url(), "topics": ["mail.*"], "retry": {"max_attempts": 1_000}, **limits}
+        mail = {
+            "url": self.receiver.url(),
+            "topics": ["mail.*"],
+            "retry": {"max_attempts": 1_000},
+            **limits,
+            **settings,
+        }
         await self.site.configure(dsns, {"mail": mail}, database={"max_awake": MAX_AWAKE}, endpoints=None)
 
     async def insert(self, *databases, jobs=1):
@@ -178,6 +184,19 @@ async def test_a_database_with_an_open_request_keeps_its_place_while_others_take
 
     await site.asleep()
     assert await run(site.dsns["sending"], "SELECT status, attempts FROM outbox.job") == [("done", 1)]
+
+
+async def test_requests_to_one_receiver_that_hangs_leave_a_place_to_other_destinations(site, mail, several):
+    sending = HELD[:MAX_AWAKE]
+    await mail.configure(several(*sending, "healthy"), "hanging", max_in_flight=64)
+    await mail.start_with_a_job_in(sending)
+    await mail.receiver.wait_arrived(MAX_AWAKE - 1)
+
+    await site.deliver("healthy")
+
+    assert [each.ended for each in mail.receiver.arrivals] == [None] * (MAX_AWAKE - 1)
+    mail.repair()
+    assert await mail.delivered(MAX_AWAKE) == dict.fromkeys(sending, 1)
 
 
 @pytest.mark.timed

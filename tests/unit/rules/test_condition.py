@@ -7,6 +7,7 @@ from relay.rules.diagnosis.destination_condition import Condition, obstacle, sum
 NOW_S = 1_000.0
 ERROR = {"at": 990.0, "class": "status", "detail": "503 Service Unavailable", "trace_id": None}
 OPEN = {"breaker": "open", "until": 1_012.0, "error": ERROR}
+FULL = {"learned": {"at_once": 4, "per_s": 40.3}}
 
 
 @pytest.mark.parametrize(
@@ -25,6 +26,10 @@ OPEN = {"breaker": "open", "until": 1_012.0, "error": ERROR}
          "limited: due jobs wait for their turn in a replica's connection_budget"),
         (1, [{"breaker": "half_open", "until": 999.0, "short_of": "connections"}],
          "circuit half-open; limited: due jobs wait for their turn in a replica's connection_budget"),
+        (1, [{**OPEN, "sifts": True}],
+         "circuit open (503 Service Unavailable); untried jobs are still sent, and retries wait for a probe"),
+        (3, [FULL, FULL, OPEN], "limited: the receiver is full, so it gets at most 8 requests at once and 81 a second"),
+        (1, [{**FULL, **OPEN}], "circuit open (503 Service Unavailable); next probe in 12 s"),
         (0, [], "no connected replica has this destination configured"),
     ],
 )  # fmt: skip

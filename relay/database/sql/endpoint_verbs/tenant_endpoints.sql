@@ -14,6 +14,8 @@ SELECT e.name, e.tenant, e.origin, e.description, e.topics, e.filter::text, e.on
        e.key_id, e.key_id IS NOT NULL AS sealed, e.fault,
        has_column_privilege('outbox.endpoint', 'unsealed', 'SELECT') AS may_read_credentials,
        e.failing_since, e.failing_why, e.probing, e.probe_at, now() AS now,
+       (e.probing AND e.sifts_until > now()) IS TRUE AS sifts,
+       CASE WHEN e.learned_at > now() - interval '1 min' THEN e.learned_at_once END AS learned_at_once, e.learned_per_s,
        (SELECT min(j.run_at)
           FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
          CROSS JOIN unnest('{f,t}'::boolean[]) AS k (retries)

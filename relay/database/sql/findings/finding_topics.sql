@@ -1,0 +1,38 @@
+-- For each of the `destinations`, the topics of its jobs that wait for a retry, the most frequent first, and when it last
+-- delivered a job of another topic. Both come from samples: 25 retries at each end of each range, and the newest
+-- 1,000 jobs of all destinations.
+--
+-- locks   none.
+-- index   job_due; job_pkey, backwards from its end.
+-- order   none.
+WITH delivered AS MATERIALIZED (
+    SELECT n.destination, n.topic, max(n.finished_at) AS at
+      FROM (SELECT j.destination, j.topic, j.status, j.finished_at FROM outbox.job j ORDER BY j.id DESC LIMIT 1000) n
+     WHERE n.status = 'done'
+     GROUP BY n.destination, n.topic
+)
+SELECT n.name, failing.topics,
+       (SELECT max(d.at) FROM delivered d WHERE d.destination = n.name AND d.topic <> ALL (failing.topics)) AS other_at
+  FROM unnest(%(destinations)s::text[]) AS n (name)
+ CROSS JOIN LATERAL (
+       SELECT ARRAY(SELECT e.topic
+                      FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
+                     CROSS JOIN unnest('{t}'::boolean[]) AS kind (retries)
+                     CROSS JOIN LATERAL (
+                           (SELECT k.topic
+                              FROM outbox.job k
+                             WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                               AND (k.attempts > 0) = kind.retries
+                             ORDER BY k.run_at, k.id
+                             LIMIT 25)
+                            UNION ALL
+                           (SELECT k.topic
+                              FROM outbox.job k
+                             WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                               AND (k.attempts > 0) = kind.retries
+                             ORDER BY k.run_at DESC, k.id DESC
+                             LIMIT 25)) e
+                     GROUP BY e.topic
+                     ORDER BY count(*) DESC, e.topic) AS topics
+       OFFSET 0
+       ) failing

@@ -1,0 +1,86 @@
+"""An endpoint that fails some jobs still gets the others, unless it is abandoned or one of a crowd."""
+
+import pytest
+from aiohttp import web
+
+from tests.support.endpoints import enable
+from tests.support.receiver import status
+from tests.support.table import until, value
+from tests.system.endpoints.tenants import add, ends, insert, numbers
+
+GOOD = 1_000
+#: After its first probes, an endpoint that has failed for long gets the next in an hour.
+PATIENT = {"retry": {"base_s": 3_600, "cap_s": 3_600}, "probe_cap_s": 3_600}
+SEALED = "SELECT bool_and(unsealed IS NULL AND NOT changed) FROM outbox.endpoint"
+FAILING = """UPDATE outbox.endpoint
+                SET probing = true, failures = 10, failing_since = now(), failed_for_s = %s, version = version + 1,
+                    probe_at = now() + %s::interval, sifts_until = now() + %s::interval"""
+
+
+def failing_with(number):
+    async def answer(arrival):
+        return web.Response(status=204 if numbers([arrival]) == [GOOD] else number)
+
+    return answer
+
+
+@pytest.mark.parametrize("answer", [500, 404])
+async def test_a_good_job_between_bad_ones_arrives(installation, connection, receiver, answer):
+    await enable(installation, PATIENT)
+    await add(connection, "acme", receiver.url())
+    receiver.answer = failing_with(answer)
+    jobs = [await insert(connection, "acme", number) for number in [*range(25), GOOD, *range(25, 50)]]
+    await installation.start_two()
+
+    await ends(connection, jobs[25], "done")
+
+    assert await value(connection, "SELECT max(attempts) FROM outbox.job") == 1
+
+
+async def test_a_new_job_does_not_wait_for_a_probe_that_is_far_off(installation, connection, receiver):
+    await enable(installation, PATIENT)
+    await installation.start()
+    await add(connection, "acme", receiver.url())
+    await until(connection, SEALED)
+    await connection.execute(FAILING, (3_000, "10 min", "10 min"))
+
+    await ends(connection, await insert(connection, "acme"), "done")
+
+    assert not await value(connection, "SELECT probing FROM outbox.endpoint")
+
+
+async def test_after_an_hour_it_gets_only_probes_of_its_oldest_and_newest_job(installation, connection, receiver):
+    await enable(installation, {**PATIENT, "probe_cap_s": 0.05})
+    receiver.answer = status(500)
+    first = await installation.start()
+    await add(connection, "acme", receiver.url())
+    await until(connection, SEALED)
+    await first.stop()
+    await connection.execute(FAILING, (3_600, "0 s", "-1 s"))
+    for number in range(8):
+        await insert(connection, "acme", number)
+
+    await installation.start("two")
+
+    assert numbers(await receiver.wait_for(6))[:6] == [0, 7, 1, 7, 2, 7]
+    assert await value(connection, "SELECT sifts_until IS NULL FROM outbox.endpoint")
+
+
+async def test_a_crowd_gets_only_probes(installation, connection, receiver):
+    await enable(installation, PATIENT)
+    first = await installation.start()
+    tenants = [f"tenant{number}" for number in range(20)]
+    for tenant in tenants:
+        await add(connection, tenant, receiver.url("/crowd"))
+    await until(connection, SEALED)
+    await first.stop()
+    await connection.execute(FAILING, (3_000, "10 min", "10 min"))
+    for tenant in tenants:
+        await insert(connection, tenant)
+    await add(connection, "healthy", receiver.url())
+    await installation.start("two")
+
+    for _ in range(3):
+        await ends(connection, await insert(connection, "healthy"), "done")
+
+    assert {each.path for each in receiver.arrivals} == {"/hook"}

@@ -1,0 +1,105 @@
+"""Jobs that a receiver keeps failing stop no other job. Retries are an hour away, so each request is a first attempt."""
+
+import json
+import time
+
+import pytest
+from aiohttp import web
+
+from tests.support.table import counts, rows, until
+
+INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
+            SELECT %s, 'shop', gen_random_uuid()::text, '{}' FROM generate_series(1, %s)"""
+GOOD_ARE_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE topic = 'good'"
+LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600}
+FAILURES_TO_OPEN, EXTRAS_PER_S = 10, 5
+
+
+async def by_topic(arrival):
+    return web.Response(status=204 if arrival.headers["Relay-Topic"] == "good" else 500)
+
+
+@pytest.fixture
+def shop(installation, receiver):
+    def configure(**retry):
+        receiver.answer = by_topic
+        installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 1, "retry": LATE_RETRY | retry}})
+
+    return configure
+
+
+async def insert(connection, **jobs):
+    for topic, number in jobs.items():
+        await connection.execute(INSERT, (topic, number))
+
+
+async def test_a_good_job_among_bad_ones_is_reached_at_five_jobs_a_second(
+    mode, shop, installation, connection, receiver
+):
+    shop()
+    await connection.execute(INSERT, ("bad", 25))
+    await insert(connection, good=1, bad=100)
+    await installation.start()
+
+    await until(connection, GOOD_ARE_DONE)
+
+    before = receiver.arrivals[: [each.status for each in receiver.arrivals].index(204)]
+    opened_s, last_s = before[FAILURES_TO_OPEN - 1].started, before[-1].started
+    # Probes come at most once a second.
+    assert 25 <= len(before) <= FAILURES_TO_OPEN + 2 + (EXTRAS_PER_S + 1) * (last_s - opened_s)
+
+
+async def test_a_new_job_passes_thousands_of_bad_ones(shop, installation, connection, receiver):
+    shop()
+    await insert(connection, bad=2_000, good=3)
+    await installation.start()
+
+    await until(connection, GOOD_ARE_DONE)
+
+    assert [each.status for each in receiver.arrivals].index(204) < 100
+
+
+async def test_an_extra_request_makes_no_dead_letter(shop, installation, connection, receiver):
+    shop(max_attempts=1)
+    await insert(connection, bad=20)
+    began_s = time.monotonic()
+    await installation.start()
+
+    await until(connection, "SELECT count(*) = 20 FROM outbox.attempt")
+
+    probes = (time.monotonic() - began_s) // 1
+    found = await counts(connection)
+    assert FAILURES_TO_OPEN <= found["dead"] <= FAILURES_TO_OPEN + probes
+    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job WHERE status = 'pending'") == [(1,)]
+
+
+async def run(installation):
+    done = await installation.command("run", "--until-idle", "--json")
+    assert done.code == 0, done.error
+    summary = json.loads(done.output)
+    return summary["delivered"], summary["failed"]
+
+
+async def test_one_failure_of_an_earlier_run_is_no_outage(installation, connection, receiver):
+    async def answer(arrival):
+        return web.Response(status=204 if arrival.headers["Relay-Topic"] == "good" else 503)
+
+    receiver.answer = answer
+    installation.configure({"shop": {"url": receiver.url(), "retry": LATE_RETRY}})
+    await installation.command("sync")
+    await insert(connection, bad=1)
+    assert await run(installation) == (0, 1)
+    await insert(connection, bad=4, good=20)
+    assert await run(installation) == (20, 4)
+
+
+async def test_a_run_goes_on_behind_bad_jobs_although_the_last_one_has_opened_the_breaker(
+    shop, installation, connection
+):
+    shop()
+    await installation.command("sync")
+    await insert(connection, bad=12)
+    assert await run(installation) == (0, 12)
+    await connection.execute(INSERT, ("bad", 4))
+    await insert(connection, good=20, bad=1)
+    assert await run(installation) == (20, 5)
