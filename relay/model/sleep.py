@@ -30,7 +30,7 @@ class Sighting(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A destination that was failing or full before this run began, with the rest of its Retry-After; see outages.sql."""
+    """A destination that was failing or full before this run began; see outages.sql."""
 
     name: str
     failures: int | None

@@ -59,8 +59,8 @@ class Endpoint:
     next_try_at: datetime | None
     collects_until: datetime | None
     why: str
-    sifts: bool = False
-    learned: Learned | None = None
+    sifts: bool
+    learned: Learned | None
 
 
 _Shown = TypeVar("_Shown", bound=Endpoint)

@@ -93,13 +93,18 @@ def obstacle(condition: Condition | None) -> str | None:
         return "no replica is connected"
     if condition.replicas == 0 and not condition.asleep:
         return "no connected replica has this destination configured"
+    is_stopped = condition.affected >= condition.replicas and condition.wait_s >= _BRIEF_S
+    if condition.learned and not (condition.limit or condition.sifts or is_stopped):
+        return f"limited: the receiver is full, so it gets {allowance(condition.learned)}"
+    return _wait(condition)
+
+
+def _wait(condition: Condition) -> str | None:
     where = f" at {condition.affected} of {condition.replicas} replicas" if condition.replicas > 1 else ""
     error = f" ({condition.error.detail})" if condition.error else ""
     limited = f"limited: {_LIMITS[condition.limit]}" if condition.limit else None
     if condition.sifts:
         return f"circuit open{where}{error}; untried jobs are still sent, and retries wait for a probe"
-    if condition.learned and not limited and (condition.affected < condition.replicas or condition.wait_s < _BRIEF_S):
-        return f"limited: the receiver is full, so it gets {allowance(condition.learned)}"
     match condition.breaker:
         case "open":
             return f"circuit open{where}{error}; next probe {_when(condition.wait_s)}"

@@ -1,4 +1,4 @@
-"""Jobs that a receiver keeps failing stop no other job. Retries are an hour away, so each request is a first attempt."""
+"""Jobs that a receiver keeps failing stop no other job. Retries are an hour away, so all are first attempts."""
 
 import json
 import time
@@ -33,9 +33,8 @@ async def insert(connection, **jobs):
         await connection.execute(INSERT, (topic, number))
 
 
-async def test_a_good_job_among_bad_ones_is_reached_at_five_jobs_a_second(
-    mode, shop, installation, connection, receiver
-):
+@pytest.mark.usefixtures("mode")
+async def test_a_good_job_among_bad_ones_is_reached_at_five_jobs_a_second(shop, installation, connection, receiver):
     shop()
     await connection.execute(INSERT, ("bad", 25))
     await insert(connection, good=1, bad=100)
@@ -59,7 +58,7 @@ async def test_a_new_job_passes_thousands_of_bad_ones(shop, installation, connec
     assert [each.status for each in receiver.arrivals].index(204) < 100
 
 
-async def test_an_extra_request_makes_no_dead_letter(shop, installation, connection, receiver):
+async def test_an_extra_request_makes_no_dead_letter(shop, installation, connection):
     shop(max_attempts=1)
     await insert(connection, bad=20)
     began_s = time.monotonic()
