@@ -203,6 +203,8 @@ class Settlement:
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
     status of the `answer`, and a `discarded` one the `discard` that a rule has decided. An attempt at an
     endpoint has its `health`. It may wait `linger_s` seconds for others, with which it then shares a statement.
+    A released job that `keeps_place` stays where it was among the due ones. Only a job of an endpoint may, since a
+    reader with a mark would miss it.
     """
 
     job: Job
@@ -218,14 +220,17 @@ class Settlement:
     discard: Discard | None = None
     health: Health | None = None
     linger_s: float = field(default=0.0, compare=False)
+    keeps_place: bool = field(default=False, compare=False)
 
     @property
-    def run_at_offset_s(self) -> float:
+    def run_at_offset_s(self) -> float | None:
         """The seconds that a settle adds to the database's now() to get the job's `run_at`.
 
         The `run_at` of a pending job is when it is due again. That of a done job is when its attempt began, so its
-        offset is negative. A dead job keeps its `run_at`.
+        offset is negative. A dead job keeps its `run_at`, and so does one with None.
         """
+        if self.keeps_place:
+            return None
         return -(self.duration_s or 0.0) if self.status == "done" else self.delay_s
 
     def with_chain(self) -> "Settlement":
@@ -246,6 +251,7 @@ class Settlement:
             self.discard,
             self.health,
             self.linger_s,
+            self.keeps_place,
         )
 
 

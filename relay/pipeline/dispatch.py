@@ -111,7 +111,9 @@ class Dispatcher:
             else:
                 removed = self._removed[name] if self._removed[name].open_requests else self._let_go(name)
                 removed.cancel_timer()
-                self._release_all(removed, removed.pop_all())
+                for job in removed.pop_all():
+                    self._count_bytes(removed, -len(job.body))
+                    self._return(job, keeps_place=removed.destination.tenancy is not None)
 
     def _let_go(self, name: str) -> DestinationQueue:
         """Forgets and returns the queue of a removed destination. An endpoint that answers keeps its flow control."""
@@ -409,8 +411,9 @@ class Dispatcher:
         self._count_bytes(queue, -len(job.body))
         self._return(job, delay_s)
 
-    def _return(self, job: Job, delay_s: float = 0.0) -> None:
-        self.stages[job.database].settle(Settlement(job, "pending", delay_s=delay_s, charged=False))
+    def _return(self, job: Job, delay_s: float = 0.0, *, keeps_place: bool = False) -> None:
+        released = Settlement(job, "pending", delay_s=delay_s, charged=False, keeps_place=keeps_place)
+        self.stages[job.database].settle(released)
 
     def _count_bytes(self, queue: DestinationQueue, change: int) -> None:
         queue.bytes_held += change

@@ -357,7 +357,7 @@ class DestinationQueue:
         """Adds what flow control knows to the `health` that an attempt writes to its endpoint's row."""
         if (health := settlement.health) is None:
             return settlement
-        if health.version != tenancy.version:
+        if health.version != tenancy.version and not tenancy.sifts:
             # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
             self.flow.end_wait(now_s)
         sifts, learned = self.flow.sifts, self.flow.learned(now_s)

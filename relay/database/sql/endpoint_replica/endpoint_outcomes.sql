@@ -12,7 +12,8 @@
 -- relay, or a missing key, brings no endpoint closer to being disabled.
 --
 -- fence   the version that the replica had cached, so an attempt at a former URL counts for nothing. Each failure that
---         leaves the endpoint with nothing but probes makes a new version, by which the other replicas stop sending.
+--         leaves the endpoint probing makes a new version, by which the other replicas stop sending; unless the
+--         endpoint sifts before and after it.
 -- locks   the rows that change, SKIP LOCKED: an application may hold one for long, and the next attempt counts instead.
 -- index   endpoint_pkey.
 WITH counted AS MATERIALIZED (
@@ -72,7 +73,7 @@ written AS (
            learned_at_once = coalesce(p.at_once, e.learned_at_once),
            learned_per_s = coalesce(p.per_s, e.learned_per_s),
            learned_at = CASE WHEN p.at_once IS NULL THEN e.learned_at ELSE now() END,
-           version = e.version + (p.probing AND p.sifts_until IS NULL)::integer,
+           version = e.version + (p.probing AND (e.probing AND e.sifts_until > now() AND p.sifts_until > now()) IS NOT TRUE)::integer,
            state = CASE WHEN p.disabled_why IS NULL THEN e.state ELSE 'disabled' END,
            state_by = CASE WHEN p.disabled_why IS NULL THEN e.state_by ELSE 'relay' END,
            state_why = coalesce(p.disabled_why, e.state_why)
