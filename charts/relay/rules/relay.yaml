@@ -188,7 +188,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.destination }} keeps failing: the circuit breaker of a replica is open, and it sends only probes"
+          summary: "{{ $labels.destination }} keeps failing: the circuit breaker of a replica is open, and retries wait for its probes"
 
       - alert: RelayDestinationPaused
         expr: max by (namespace, job, database, destination) (relay_destination_paused) > 0
