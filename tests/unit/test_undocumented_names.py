@@ -11,6 +11,7 @@ from uvicorn.server import ServerState
 NAMES = (
     "psycopg:AsyncConnection.wait",
     "psycopg.abc:PQGen",
+    "psycopg.conninfo:conninfo_attempts_async",
     "psycopg.errors:error_from_result",
     "psycopg.waiting:Wait.R",
     "psycopg.waiting:Wait.RW",

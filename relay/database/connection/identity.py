@@ -2,12 +2,13 @@
 
 import asyncio
 import functools
+import math
 import random
 import threading
 import traceback
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 from psycopg import errors
@@ -15,6 +16,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.pq import Conninfo
 
 from relay.database.connection.faults import NoTokenError, refuses_login
+from relay.database.connection.hosts import C, first_opened
 from relay.database.connection.tokens import Tokens
 from relay.errors import ConfigError
 from relay.identity.aws import Aws
@@ -25,8 +27,6 @@ from relay.identity.token import Token
 from relay.model.login import DatabaseIdentity, IdentityDsn
 from relay.rules.access import token_login
 from relay.rules.access.token_login import Server
-
-C = TypeVar("C")
 
 # The host, port and user to which a token is bound; None if it is valid at every server.
 _Key = tuple[str, int, str] | None
@@ -134,29 +134,34 @@ def lacks_token(dsn: IdentityDsn) -> bool:
     return not all(way.tokens.has(way.key) for way in ways)
 
 
-async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitable[C]]) -> C:
-    """Tries the hosts one by one, since libpq has one password and one sslmode for all of them.
+async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitable[C]], timeout_s: float) -> C:
+    """Tries each host by itself, since libpq has one password and one sslmode for all of them.
 
     Raises NoTokenError, errors.InvalidPassword if a server refuses the token, or another psycopg.OperationalError.
     """
-    identity, failures, untried, is_timeout = dsn.identity, [], [], True
-    for server in servers(dsn):
+    identity = dsn.identity
+
+    async def log_in(server: Server) -> C:
         way = _way(identity, server)
-        try:
-            token = await _token(identity, way)
-        except NoTokenError as error:
-            # The next host may be in a region of AWS that works.
-            untried.append(str(error))
-            continue
+        token = await _token(identity, way)
         try:
             return await connect(make_conninfo(dsn, **asdict(server), password=token))
         except psycopg.OperationalError as error:
             # Only the text is kept: the driver's error has the password, and a server may quote what it was sent.
-            failures.append(" ".join(str(error).replace(token, "[token]").split()))
-            is_timeout &= isinstance(error, errors.ConnectionTimeout)
+            why = " ".join(str(error).replace(token, "[token]").split())
+            kind = errors.ConnectionTimeout if isinstance(error, errors.ConnectionTimeout) else psycopg.OperationalError
             traceback.clear_frames(error.__traceback__)
-        if refuses_login(failures[-1]):
+        if refuses_login(why):
             way.tokens.doubt(way.key)
+        raise kind(why)
+
+    opened = await first_opened([functools.partial(log_in, server) for server in servers(dsn)], timeout_s)
+    if not isinstance(opened, list):
+        return opened
+    # A host without a token does not end the others, which may be in a region of AWS that works.
+    untried = [str(each) for each in opened if isinstance(each, NoTokenError)]
+    failures = [str(each) for each in opened if not isinstance(each, NoTokenError)]
+    is_timeout = all(isinstance(each, NoTokenError | errors.ConnectionTimeout) for each in opened)
     text = "; ".join([*dict.fromkeys(untried), *failures])
     if not failures:
         raise NoTokenError(text)
@@ -174,4 +179,4 @@ def connect_blocking(dsn: str, **options: Any) -> psycopg.Connection[Any]:
     async def connect(text: str) -> psycopg.Connection[Any]:
         return psycopg.connect(text, **options)
 
-    return asyncio.run(connect_with_token(dsn, connect) if isinstance(dsn, IdentityDsn) else connect(dsn))
+    return asyncio.run(connect_with_token(dsn, connect, math.inf) if isinstance(dsn, IdentityDsn) else connect(dsn))

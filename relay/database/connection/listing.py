@@ -13,7 +13,10 @@ async def read_list(dsn: Dsn, query: str, *, most: int, timeout_s: float) -> tup
     options: dict[str, Any] = {"application_name": "relay list", "client_encoding": "utf8", "prepare_threshold": None}
     login = Login(dsn)
     await fetch_tokens(login.dsn())
-    async with asyncio.timeout(timeout_s), await Connection.connect(login=login, **options) as connection:
+    async with (
+        asyncio.timeout(timeout_s),
+        await Connection.connect(login=login, timeout_s=timeout_s, **options) as connection,
+    ):
         await connection.set_read_only(True)
         await connection.execute(SQL["list_settings"], {"timeout": f"{round(timeout_s * 1000)}ms"})
         # With a cursor, the server neither computes nor sends the rows beyond the limit.

@@ -16,6 +16,7 @@ from psycopg.errors import Diagnostic
 
 from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import OWN_WARNINGS, NoTokenError, refuses_login
+from relay.database.connection.hosts import connect_to_any
 from relay.database.connection.identity import connect_with_token, fetch_tokens, lacks_token
 from relay.errors import ConfigError
 from relay.model.login import IdentityDsn
@@ -23,7 +24,7 @@ from relay.model.login import IdentityDsn
 #: A connection string, or a function that returns it as it is now.
 Dsn = str | Callable[[], str]
 
-C = TypeVar("C")
+C = TypeVar("C", bound=AsyncConnection[Any])
 
 # A replica that stops cancels a statement twice on purpose, if the server is slow to end it. psycopg warns of that.
 # Only its text tells this warning from the others; see docs/design/libraries.md.
@@ -76,7 +77,7 @@ class Login:
             self.refusal = str(error)
             raise errors.InvalidPassword(self.refusal) from None
 
-    async def open(self, dsn: str, connect: Callable[[str], Awaitable[C]]) -> C:
+    async def open(self, dsn: str, connect: Callable[[str], Awaitable[C]], timeout_s: float) -> C:
         """Makes one attempt, with a token if `dsn` has an identity."""
         async with self.attempt():
             self._identified = dsn if isinstance(dsn, IdentityDsn) else None
@@ -87,7 +88,7 @@ class Login:
                 self.failure = f"database.identity is waiting for a token from {dsn.identity.name}"
                 await fetch_tokens(dsn)
                 self.failure = None
-            return await connect_with_token(dsn, connect)
+            return await connect_with_token(dsn, connect, timeout_s)
 
     def lacks_token(self) -> bool:
         """Whether a new connection would have to wait for the cloud's provider."""
@@ -108,19 +109,27 @@ class Connection(AsyncConnection[Any]):
 
     @classmethod
     async def connect(  # type: ignore[override]
-        cls, _conninfo: str = "", *, login: Login, on_warning: Callable[[str], None] | None = None, **options: Any
+        cls,
+        _conninfo: str = "",
+        *,
+        login: Login,
+        timeout_s: float = 5.0,
+        on_warning: Callable[[str], None] | None = None,
+        **options: Any,
     ) -> Self:
         """Opens a connection. If the server refuses the credentials and they have changed since, tries the new ones.
 
+        Each host has `timeout_s`, and all of them are tried within that time.
         `on_warning` gets the text of each warning that the relay's SQL functions raise; see OWN_WARNINGS.
 
         Raises errors.InvalidPassword if there are no credentials or the server refuses them, and another
         psycopg.OperationalError if the server is unreachable.
         """
         tried = None
+        connect = partial(super().connect, connect_timeout=max(2, round(timeout_s)), **options)
         while (dsn := login.dsn()) != tried:
             try:
-                connection = await login.open(dsn, partial(super().connect, **options))
+                connection = await login.open(dsn, partial(connect_to_any, connect, timeout_s=timeout_s), timeout_s)
             except NoTokenError as error:
                 login.refusal = str(error)
                 raise

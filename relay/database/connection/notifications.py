@@ -112,7 +112,7 @@ async def _connect(dsn: Dsn, connect_timeout_s: float, name: str) -> Connection:
         login=Login(dsn),
         autocommit=True,
         application_name=name,
-        connect_timeout=max(2, round(connect_timeout_s)),
+        timeout_s=connect_timeout_s,
         prepare_threshold=None,
         keepalives_idle=10,
         keepalives_interval=5,

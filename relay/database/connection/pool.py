@@ -120,7 +120,7 @@ class Database:
                 "autocommit": True,
                 "context": adapters(),
                 "application_name": name,
-                "connect_timeout": max(2, round(connect_timeout_s)),
+                "timeout_s": connect_timeout_s,
                 "client_encoding": "utf8",
                 "prepare_threshold": None,
                 "keepalives_idle": 10,

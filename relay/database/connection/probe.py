@@ -44,7 +44,7 @@ async def probe(dsn: str, *, timeout_s: float) -> str:
         await fetch_tokens(dsn)
         async with (
             asyncio.timeout(timeout_s),
-            await Connection.connect(login=Login(dsn), autocommit=True, **options) as connection,
+            await Connection.connect(login=Login(dsn), timeout_s=timeout_s, autocommit=True, **options) as connection,
         ):
             await refuse_lookalike(connection, server_name(dsn))
             [(identity,)] = await (await connection.execute(SQL["identity"])).fetchall()

@@ -41,7 +41,7 @@ async def open_session(
         autocommit=True,
         context=adapters(),
         application_name=name,
-        connect_timeout=max(2, round(connect_timeout_s)),
+        timeout_s=connect_timeout_s,
         client_encoding="utf8",
         prepare_threshold=None,
     )

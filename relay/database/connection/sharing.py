@@ -38,7 +38,11 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
         async with (
             asyncio.timeout(timeout_s),
             await BriefConnection.connect(
-                login=Login(dsn), autocommit=True, application_name="relay probe", prepare_threshold=None
+                login=Login(dsn),
+                timeout_s=timeout_s,
+                autocommit=True,
+                application_name="relay probe",
+                prepare_threshold=None,
             ) as other,
         ):
             for _ in range(_ROUNDS):

@@ -305,7 +305,7 @@ async def _open(dsn: str, connect_timeout_s: float) -> Connection:
         connection = await Connection.connect(
             login=Login(dsn),
             autocommit=True,
-            connect_timeout=max(2, round(connect_timeout_s)),
+            timeout_s=connect_timeout_s,
             application_name="relay migrate",
             client_encoding="utf8",
             prepare_threshold=None,

@@ -10,8 +10,14 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.listing import read_list
 from relay.database.connection.pool import Database
+from relay.database.connection.probe import probe
+from relay.errors import DatabaseUnavailableError
 from tests.stress.faults.proxy import Proxy
+from tests.support import names as resolving
+
+names = resolving.names
 
 # No test lasts so long, so a timeout cannot be what ends a wait.
 NEVER_S = 3_600
@@ -95,3 +101,42 @@ async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(dat
         with pytest.raises(UNAVAILABLE):
             await borrower
         assert not [each for each in asyncio.all_tasks() if each.get_name().startswith("absent")]
+
+
+def behind(port: socket.socket, database: str) -> str:
+    """Returns a connection string with two hosts: `port`, and then the server."""
+    ports = f"{port.getsockname()[1]},{conninfo_to_dict(database)['port']}"
+    return make_conninfo(database, host="127.0.0.1,127.0.0.1", port=ports, target_session_attrs="read-write")
+
+
+async def through_pool(dsn: str) -> None:
+    async with Database(dsn, name="absent", connect_timeout_s=2, stays_connected=False) as pool:
+        await pool.transact(("now", {}))
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        through_pool,
+        lambda dsn: probe(dsn, timeout_s=2),
+        lambda dsn: read_list(dsn, "SELECT 1", most=1, timeout_s=2),
+    ],
+    ids=["pool", "probe", "list"],
+)
+async def test_a_silent_first_host_leaves_time_for_the_second(port: socket.socket, database: str, use) -> None:
+    port.listen()
+    await use(behind(port, database))
+    accepted, _ = await asyncio.get_running_loop().sock_accept(port)
+    async with asyncio.timeout(20):
+        await closed_by_client(accepted)
+
+
+async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(database: str, names) -> None:
+    names["primary.test"] = ["127.0.0.2", "127.0.0.1"]
+    with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))):
+        assert await probe(make_conninfo(database, host="primary.test"), timeout_s=2)
+
+
+async def test_the_error_names_each_host_that_has_failed(port: socket.socket, database: str) -> None:
+    with pytest.raises(DatabaseUnavailableError, match=r"Connection refused.*absent.* does not exist"):
+        await probe(make_conninfo(behind(port, database), dbname="absent"), timeout_s=NEVER_S)
