@@ -1,6 +1,6 @@
 """Receives SIGTERM and SIGINT, and ends the process within the grace period whatever hangs.
 
-Its threads do not depend on the event loop, which a file, a name look-up or a full log pipe can block. They also
+Its threads do not depend on the event loop, which a file, a name look-up or a full pipe can block. They also
 outlive the loop, which waits for its own threads when it closes: a name look-up cannot be cancelled.
 """
 
@@ -18,6 +18,7 @@ from typing import Self, cast
 
 from relay.rules.grace_period import SAME_SIGNAL_S
 from relay.telemetry import event
+from relay.telemetry.log import STREAM
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 # The process ends this long before the grace period does, since the platform began to count before it sent the signal.
@@ -103,6 +104,7 @@ class Watchdog:
 
     def _report(self) -> None:
         event(logging.WARNING, "stop_cut_off", termination_grace_s=self._grace_s)
+        STREAM.wait()
 
 
 def _exit_code(error: BaseException | None) -> int:

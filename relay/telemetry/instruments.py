@@ -13,6 +13,7 @@ from typing import Literal
 
 from relay import __version__
 from relay.model.sleep import Rest
+from relay.telemetry.log import STREAM
 from relay.telemetry.sources import Connections, ListSources, OutboxSources, Slots, Sources
 from relay.telemetry.tally import Buckets, Counts, Tally
 
@@ -252,6 +253,14 @@ INSTRUMENTS = (
         labels=(),
         meaning="Events of the relay that could not be written.",
         values=lambda s: [((), s.events_lost())],
+    ),
+    Instrument(
+        kind="counter",
+        name="relay.log.dropped",
+        unit="{line}",
+        labels=(),
+        meaning="Lines of the log that were dropped, because its reader did not take them.",
+        values=lambda _sources: [((), STREAM.dropped)],
     ),
     Instrument(
         kind="counter",

@@ -2,6 +2,7 @@
 
 import contextvars
 import datetime as dt
+import io
 import json
 import logging
 import re
@@ -10,6 +11,7 @@ import traceback
 from collections.abc import Iterator
 from typing import Literal
 
+from relay.telemetry.log_stream import LogStream
 from relay.text.escaping import escaped, printable_json
 
 LogFormat = Literal["auto", "json", "text"]
@@ -34,15 +36,20 @@ def event(level: int, name: str, *, fault: BaseException | None = None, **fields
         _LOG.log(level, name, extra={"fields": known}, exc_info=trace)
 
 
+#: Outlasts each `configure_logging`, since a reload must keep the order of the waiting lines.
+STREAM = LogStream(lambda lines: event(logging.ERROR, "log_lines_dropped", lines=lines))
+
+
 def configure_logging(level: str, form: LogFormat) -> None:
     """Writes events of `level` and above to standard error; `auto` is text on a terminal, and JSON otherwise.
 
-    Messages that libraries log with level warning or above are written as the event `library`.
+    Python's warnings, and what libraries log with level warning or above, are written as the event `library`.
     """
-    handler = logging.StreamHandler(sys.stderr)
+    handler = logging.StreamHandler(sys.stderr if isinstance(sys.stderr, io.StringIO) else STREAM)
     as_text = form == "text" or (form == "auto" and sys.stderr.isatty())
     handler.setFormatter(_Text() if as_text else _Json())
     logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
+    logging.captureWarnings(capture=True)
     _LOG.setLevel(level.upper())
 
 

@@ -1,0 +1,48 @@
+"""A log whose reader hangs holds up nothing, and says how many lines it has lost."""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from relay.telemetry.log_stream import BUFFER_BYTES
+from tests.support.replica import PATIENCE_S
+
+PROGRAM = """
+import os
+os.set_blocking(2, {blocking})
+from relay.telemetry import configure_logging, event, log
+configure_logging("info", "json")
+for number in range({lines}):
+    event(30, "line", number=number, text="x" * {size})
+print(log.STREAM.dropped, flush=True)
+"""
+
+
+@contextmanager
+def logging(lines: int, size: int, *, blocking: bool = True) -> Iterator[tuple[subprocess.Popen[str], int]]:
+    """Yields a process that has logged the lines while nobody read them, and how many it has dropped."""
+    argv = [sys.executable, "-c", PROGRAM.format(lines=lines, size=size, blocking=blocking)]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            yield process, int(process.stdout.readline())
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize(("size", "blocking"), [(1_000, True), (10_000, False)])
+def test_lines_beyond_the_buffer_are_dropped_whole_and_counted(size: int, blocking: bool) -> None:  # noqa: FBT001
+    lines = 2 * BUFFER_BYTES // size
+    with logging(lines, size, blocking=blocking) as (process, dropped):
+        *written, last = map(json.loads, process.stderr)
+    assert 0 < dropped < lines * 0.6
+    assert [each["number"] for each in written] == list(range(lines - dropped))
+    assert (last["event"], last["lines"]) == ("log_lines_dropped", dropped)
+
+
+def test_a_process_ends_although_its_log_is_never_read() -> None:
+    with logging(200, 1_000) as (process, dropped):
+        assert (process.wait(PATIENCE_S), dropped) == (0, 0)
