@@ -5,19 +5,32 @@ import errno
 import io
 import json
 import os
+import select
 import sys
 from typing import TextIO
 
 from relay.errors import OutputError
 
 
-class _Output(io.FileIO):
+class _Patient(io.FileIO):
+    """A stream that waits for its reader, also if another process has made their common pipe non-blocking."""
+
+    def write(self, data: object) -> int:
+        """Writes like a blocking FileIO."""
+        while True:
+            written: int | None = super().write(data)  # type: ignore[arg-type]
+            if written is not None:
+                return written
+            select.select([], [self], [])
+
+
+class _Output(_Patient):
     """Standard output; a write error is a RelayError."""
 
     def write(self, data: object) -> int:
         """Writes like FileIO. Raises OutputError once, and then discards everything, including what is buffered."""
         try:
-            return super().write(data)  # type: ignore[arg-type]
+            return super().write(data)
         except OSError as error:
             with open(os.devnull, "wb") as null:  # noqa: PTH123 - a device
                 os.dup2(null.fileno(), self.fileno())
@@ -25,13 +38,13 @@ class _Output(io.FileIO):
             raise OutputError(sentence, broken_pipe=error.errno == errno.EPIPE) from error
 
 
-class _Errors(io.FileIO):
+class _Errors(_Patient):
     """Standard error; write errors are ignored, because there is nowhere to report them."""
 
     def write(self, data: object) -> int:
         """Writes like FileIO, and discards what cannot be written."""
         try:
-            return super().write(data)  # type: ignore[arg-type]
+            return super().write(data)
         except OSError:
             return len(memoryview(data))  # type: ignore[arg-type]
 

@@ -3,6 +3,8 @@
 import asyncio
 import json
 import os
+import select
+import subprocess
 import sys
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -175,3 +177,17 @@ async def test_errors_name_the_address_that_libpq_uses(
 async def test_too_low_a_limit_of_open_files_is_named(shell: Shell) -> None:
     result = await shell("status", before="ulimit -n 10; ")
     assert (result.code, "may open only 10 files" in result.err) == (5, True)
+
+
+def test_a_slow_reader_gets_the_whole_output_through_a_pipe_that_does_not_block() -> None:
+    """A parent such as Node.js can leave a pipe in that mode."""
+    argv = [sys.executable, "-m", "relay", "migrate", "--sql"]
+    whole = subprocess.run(argv, capture_output=True, check=True).stdout
+    read, write = os.pipe()
+    os.set_blocking(write, False)
+    with subprocess.Popen(argv, stdout=write) as process, os.fdopen(read, "rb") as output:
+        while process.poll() is None and select.select([], [write], [], 0)[1]:
+            select.select([read], [], [], 1)
+        os.close(write)
+        assert output.read() == whole
+    assert process.returncode == 0
