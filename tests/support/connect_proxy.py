@@ -29,6 +29,8 @@ class ConnectProxy:
     asked: list[str] = field(default_factory=list)
     for_host: dict[str, Behaviour] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
+    line_end: str = "\r\n"
+    overload_header: str = "Retry-After: 1"
     _behaviour: Behaviour | None = None
     _more: asyncio.Event = field(default_factory=asyncio.Event)
     _server: asyncio.Server | None = None
@@ -87,7 +89,7 @@ class ConnectProxy:
                 case "forbids":
                     writer.write(self._refusal(407))
                 case "overloaded":
-                    writer.write(self._refusal(503, "Retry-After: 1\r\n"))
+                    writer.write(self._refusal(503, f"{self.overload_header}\r\n"))
                 case 407:
                     writer.write(self._refusal(407, 'Proxy-Authenticate: Basic realm="proxy"\r\n'))
                 case int():
@@ -103,12 +105,13 @@ class ConnectProxy:
         except (OSError, ValueError):
             writer.write(self._refusal(503))
             return
-        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        writer.write(f"HTTP/1.1 200 OK{2 * self.line_end}".encode())
         with contextlib.closing(to_host):
             await asyncio.gather(_copy(reader, to_host), _copy(from_host, writer))
 
     def _refusal(self, status: int, header: str = "") -> bytes:
-        return f"HTTP/1.1 {status} {self.url}\r\n{header}Connection: close\r\n\r\n{self.url}".encode()
+        text = f"HTTP/1.1 {status} {self.url}\r\n{header}Connection: close\r\n\r\n{self.url}"
+        return text.replace("\r\n", self.line_end).encode()
 
     async def __aenter__(self) -> Self:
         await self.work()

@@ -10,6 +10,10 @@ import httpx
 HEAD_BYTES = 16_384  # most of a proxy's response
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
+# RFC 9112, section 2.2, lets a recipient take a bare line feed for the end of a line.
+_END_OF_HEAD = re.compile(rb"\n\r?\n")
+# With one of these, a 503 is about the proxy itself. The last two are Envoy's.
+_OF_OVERLOAD = (b"retry-after", b"x-envoy-overloaded", b"x-envoy-local-overloaded")
 
 
 class Tunnel(asyncio.Protocol):
@@ -35,7 +39,7 @@ class Tunnel(asyncio.Protocol):
     @property
     def is_overloaded(self) -> bool:
         """Whether the proxy has refused because of its own limits. Squid's plain 503 means an unreachable host."""
-        is_temporary = self.status == HTTPStatus.SERVICE_UNAVAILABLE and self._has(b"retry-after")
+        is_temporary = self.status == HTTPStatus.SERVICE_UNAVAILABLE and any(map(self._has, _OF_OVERLOAD))
         return is_temporary or self.status == HTTPStatus.TOO_MANY_REQUESTS
 
     @property
@@ -54,7 +58,7 @@ class Tunnel(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Read the proxy's response. Nothing follows its headers, since the receiver waits for our first bytes."""
         self._head += data
-        if b"\r\n\r\n" in self._head or len(self._head) > HEAD_BYTES:
+        if _END_OF_HEAD.search(self._head) or len(self._head) > HEAD_BYTES:
             self._answer(self._head)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the signature is asyncio's
@@ -62,7 +66,7 @@ class Tunnel(asyncio.Protocol):
         self._answer(b"")
 
     def _has(self, header: bytes) -> bool:
-        return b"\r\n%b:" % header in self._head.partition(b"\r\n\r\n")[0].lower()
+        return b"\n%b:" % header in _END_OF_HEAD.split(self._head)[0].lower()
 
     def _answer(self, head: bytes) -> None:
         if not self._answered.done():

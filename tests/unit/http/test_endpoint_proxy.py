@@ -242,3 +242,19 @@ async def test_while_only_the_test_url_is_down_healthy_hosts_get_their_requests(
             await rig.send(f"http://127.0.0.3:{free_port()}/")
         assert not rig.sender.proxy_fault.is_certain
         assert (await rig.send(host.url())).status == 204
+
+
+async def test_a_proxy_may_end_its_lines_with_bare_line_feeds():
+    async with rigged() as rig, Receiver() as host:
+        rig.proxy.line_end = "\n"
+        assert (await rig.send(host.url())).status == 204
+
+
+@pytest.mark.parametrize("line_end", ["\r\n", "\n"])
+@pytest.mark.parametrize("header", ["x-envoy-overloaded: true", "x-envoy-local-overloaded: true"])
+async def test_an_overload_of_envoy_is_ours(header, line_end):
+    async with rigged() as rig:
+        rig.proxy.overload_header, rig.proxy.line_end = header, line_end
+        rig.proxy.for_host["127.0.0.2"] = "overloaded"
+        with pytest.raises(ProxyDownError):
+            await rig.send(f"http://127.0.0.2:{free_port()}/")
