@@ -8,6 +8,8 @@ from relay.database.connection.pool import Database, Transaction
 TOLERANCE_S = 60.0
 # After a slower reply it is too uncertain when the database read its clock.
 _SLOWEST_REPLY_S = 2.0
+# NTP changes this machine's time by less between two comparisons, unless it sets the clock.
+_JUMP_S = 5.0
 
 
 class Clock:
@@ -34,6 +36,14 @@ class Clock:
             return
         self._epoch_at_zero_s = database_epoch_s - (sent_s + received_s) / 2
         self.offset_s = time.time() - self.epoch_s()
+
+    @property
+    def has_jumped(self) -> bool:
+        """Whether this machine's time has jumped since the last comparison.
+
+        Either it was set, or the machine was suspended and the monotonic clock stood still. Only the database can tell.
+        """
+        return abs(time.time() - self.epoch_s() - (self.offset_s or 0.0)) > _JUMP_S
 
     @property
     def differs(self) -> bool:

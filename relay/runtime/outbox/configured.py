@@ -61,7 +61,7 @@ class Configured:
         self.beat = self._beat(trunk, own_findings)
         claimer = Claimer(store, self.claims, on_claimed=trunk.on_claimed)
         scout = Scout(store, self.claims, fronts=Fronts(trunk.database, destinations), held_rows=held_rows)
-        loops.add(LoopName.CLAIM, trunk.hold_back(payloads.counted(claimer.step)))
+        loops.add(LoopName.CLAIM, trunk.claiming(payloads.counted(claimer.step)))
         loops.add(LoopName.SCOUT, scout.step)
         loops.add(LoopName.GLANCE, Glance(store, self.claims, crowded=lambda: self.dispatcher.slots.crowded).step)
         loops.add(LoopName.BEAT, self.beat.step)

@@ -81,7 +81,7 @@ class Endpoints:
             on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
         )
-        claim = trunk.hold_back(budgets.payloads.counted(claimer.step))
+        claim = trunk.claiming(budgets.payloads.counted(claimer.step))
         scout: Step = self._scout.step
         if policy.proxy is not None:
             claim, scout = self._following_proxy(sender, claim, scout)

@@ -46,6 +46,16 @@ class Trunk:
     #: Queues the outcome of a claimed job, to be written to the database.
     settle: Callable[[Settlement], None]
 
+    def claiming(self, step: Step) -> Step:
+        """Returns the step of a claim, which first waits for the settler, and for the right time of its signatures."""
+
+        async def on_time() -> float:
+            if self.clock.has_jumped:
+                await self.clock.compare(self.database)
+            return await step()
+
+        return self.hold_back(on_time)
+
     def deliver_with(self, sender: Sender) -> Deliver:
         """Returns the function that makes one delivery attempt through `sender`."""
         rng, traces = self.process.rng, self.process.traces
