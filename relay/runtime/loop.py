@@ -24,6 +24,8 @@ from relay.telemetry import event, shortages
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _LONGEST_PAUSE_S = 5.0
+# A conflict that passes, or a step that is merely under way, ends sooner than this.
+_LASTING_S = 10.0
 
 Step = Callable[[], Awaitable[float]]
 Fault = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
@@ -40,6 +42,8 @@ class Loop:
         self.fault: Fault | None = None
         #: Since when all steps have failed, for whatever reason, and the last message; None after a success.
         self.failure: tuple[float, str] | None = None
+        self._is_conflict = False
+        self._step_began_s = math.inf
         self._step = step
         self._rng = rng
         self._woken = asyncio.Event()
@@ -61,6 +65,14 @@ class Loop:
         """For how many seconds a step has been overdue or running, whether it succeeds or not."""
         return 0.0 if self._stopping else max(0.0, time.monotonic() - self._next_s)
 
+    @property
+    def undone(self) -> str | None:
+        """Why the loop cannot do its work, also after it has ended; None unless its last step failed or hangs."""
+        now_s = time.monotonic()
+        if self.failure is not None and not (self._is_conflict and now_s - self.failure[0] < _LASTING_S):
+            return self.failure[1]
+        return "its last step did not end" if now_s - self._step_began_s >= _LASTING_S else None
+
     def wake(self) -> None:
         """Ends the wait before the next step."""
         if not self._woken.is_set():
@@ -79,8 +91,9 @@ class Loop:
             await self._wait(after_s)
             self._woken.clear()
         while not self._stopping:
-            began_s = time.monotonic()
+            began_s = self._step_began_s = time.monotonic()
             pause_s = await self._try_step()
+            self._step_began_s = math.inf
             self._next_s = time.monotonic() + (0.0 if self._woken.is_set() else pause_s)
             if self.succeeded_s >= began_s:
                 self._next_success_s = self._next_s
@@ -118,6 +131,7 @@ class Loop:
         """Records a failed step. Returns False if the previous step failed with the same message."""
         before, why = self.failure, _first_line(error)
         self.failure = before[0] if before else time.monotonic(), why
+        self._is_conflict = isinstance(error, CONFLICTS)
         return before is None or before[1] != why
 
     def _failed(self, error: Exception) -> float:

@@ -22,7 +22,7 @@ _POLL_S = 0.02
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """A database that the run could not serve. A single one has the name ""."""
+    """A database that the run could not serve, or not to its end. A single one has the name ""."""
 
     database: str
     state: Refusal
@@ -113,6 +113,8 @@ class UntilIdle:
         counts = [found for each in self._replica.served for found in (*each.tally.of.values(), each.tally.endpoints)]
         reclaimed = sum(each.reclaimed for each in counts)
         paused = {name for each in self._replica.served for name in each.paused}
+        missed = {each.database for each in self._missed}
+        undone = [(each.name, why) for each in self._replica.served if each.name not in missed and (why := each.undone)]
         queues = process.junction.dispatcher.queues
         return Summary(
             ended=self._ended,
@@ -123,7 +125,7 @@ class UntilIdle:
             discarded=sum(sum(each.discarded.values()) for each in counts),
             reclaimed=reclaimed,
             held=sorted(name for name, each in queues.items() if name in paused or each.flow.wait_s(now_s)),
-            missed=self._missed,
+            missed=[*self._missed, *(Missed(name, "unreachable", why) for name, why in undone)],
             list_faults=process.directory.faults,
         )
 

@@ -26,13 +26,15 @@ _MARGIN_S = 1.0
 # How long a process with nothing left to write may take to close its connections and exit.
 _EXIT_S = 2.0
 _LOG_S = 0.2
+# The exit code of a run that hangs: as for a database that it could not serve.
+_UNFINISHED = 3
 
 
 class Watchdog:
     """A context around a replica's start, run and stop. It takes over the two signals for the rest of the process.
 
     Until `forward_to`, a signal ends the process with code 0. After the context, a signal changes no exit code.
-    The grace period also begins without a signal, after `limit_s`.
+    The grace period also begins without a signal, after `limit_s`. A process that is cut off then has failed.
     """
 
     def __init__(self, grace_s: float, limit_s: float | None = None) -> None:
@@ -95,6 +97,8 @@ class Watchdog:
             if self._nothing_to_write.wait(deadline_s - time.monotonic()):
                 time.sleep(max(0.0, min(_EXIT_S, deadline_s - time.monotonic())))
             else:
+                if not self._signalled.is_set():
+                    self._exit_code = _UNFINISHED
                 # The event is logged in a thread of its own, since the log may be what hangs.
                 report = threading.Thread(target=self._report, daemon=True)
                 report.start()
@@ -104,6 +108,8 @@ class Watchdog:
 
     def _report(self) -> None:
         event(logging.WARNING, "stop_cut_off", termination_grace_s=self._grace_s)
+        if self._exit_code == _UNFINISHED:
+            event(logging.ERROR, "run_cut_off")
         STREAM.wait()
 
 

@@ -150,6 +150,13 @@ class Outbox:
             respite_s=math.inf if has_fault and has_jobs else respite_s,
         )
 
+    def undone(self) -> dict[str, str | None]:
+        """After the stop, returns why each loop could not do its work, or None if it could. Leaves out unused loops."""
+        found = {each.name: why for each in self.loops if (why := each.undone) or each.succeeded_s > -math.inf}
+        if not self.pipeline.settler.empty:
+            found[LoopName.SETTLE] = found.get(LoopName.SETTLE) or "outcomes were left unwritten"
+        return found
+
     def counts(self) -> Counter[str]:
         """Returns the outbox's counters that are not in `tally`."""
         return Counter(

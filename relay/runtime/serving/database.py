@@ -89,6 +89,8 @@ class ServedDatabase:
         self._logged: tuple[Refusal, str] | None = None
         #: Why the last try has failed, even if the log does not show it yet; None after a success.
         self.failure: tuple[Refusal, str] | None = None
+        # By loop, from the last time awake in which it had a step.
+        self._undone: dict[str, str | None] = {}
         self._changed, self._stopped = asyncio.Event(), asyncio.Event()
 
     # What health, metrics and the dashboard read
@@ -150,6 +152,13 @@ class ServedDatabase:
     def paused(self) -> Sequence[str]:
         """The destinations that were paused in it at the last visit."""
         return self._visitor.paused
+
+    @property
+    def undone(self) -> str | None:
+        """Which loop could not do its work when it last ran, and why; None if all could."""
+        return next(
+            (f"the loop {name} could not do its work: {why}" for name, why in self._undone.items() if why), None
+        )
 
     @property
     def is_finished(self) -> bool:
@@ -291,6 +300,7 @@ class ServedDatabase:
                 await self._try(outbox.drain(time.monotonic() + process.settings.replica.lease_s))
         finally:
             await end_loops(process, outbox, tasks)
+            self._undone |= outbox.undone()
         if machine.asks_again:
             await self._try(self._ask_again(outbox))
         if machine.state == "draining":

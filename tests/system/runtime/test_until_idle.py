@@ -3,7 +3,7 @@
 import asyncio
 import json
 import signal
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from itertools import pairwise
 from typing import Any
 
@@ -333,3 +333,47 @@ async def test_a_replay_that_only_waits_keeps_no_run_and_ends_in_a_later_one(
     await connection.execute("UPDATE outbox.job SET run_at = now()")
     assert (await run(installation, "--time-limit", "45s")).items() >= {"ended": "idle", "delivered": 2}.items()
     assert await rows(connection, "SELECT delivered FROM outbox.replay WHERE ended_at IS NOT NULL") == [(2,)]
+
+
+@pytest.fixture
+async def refuse(connection: Connection) -> AsyncIterator[Callable[[str, str], Awaitable[None]]]:
+    """Makes a change of the job table fail as on a full disk, where this condition holds."""
+    await connection.execute(
+        "CREATE FUNCTION public.full_disk() RETURNS trigger LANGUAGE plpgsql"
+        " AS $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left on device'; END $$"
+    )
+
+    async def at(change: str, condition: str) -> None:
+        await connection.execute(
+            f"CREATE TRIGGER full_disk BEFORE {change} ON outbox.job"
+            f" FOR EACH ROW WHEN ({condition}) EXECUTE FUNCTION public.full_disk()"
+        )
+
+    yield at
+    await connection.execute("DROP FUNCTION public.full_disk CASCADE")
+
+
+@pytest.mark.parametrize(
+    ("loop", "change", "condition"),
+    [
+        ("claim", "UPDATE", "NEW.status = 'running'"),
+        ("retain", "DELETE", "true"),
+        pytest.param("settle", "UPDATE", "NEW.status = 'done'", marks=pytest.mark.long),
+    ],
+)
+async def test_a_run_fails_if_a_loop_could_not_do_its_work(
+    installation: Installation, connection: Connection, receiver: Receiver, refuse, loop, change, condition
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, log={"level": "error"})
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() - interval '1 year'"
+    )
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await refuse(change, condition)
+    for limit in ("2s", "8s"):
+        done = await installation.command("run", "--until-idle", "--time-limit", limit)
+        if f"the loop {loop}" in done.error:
+            break
+    assert done.code == 3
+    assert f"the loop {loop} could not do its work: No space left on device" in done.error

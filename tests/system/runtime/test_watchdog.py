@@ -72,3 +72,11 @@ def test_a_signal_that_an_older_thread_receives_stops_in_order() -> None:
     )
     assert done.returncode == 0
     assert '"event": "drained"' in done.stderr
+
+
+def test_a_run_that_hangs_beyond_its_time_limit_fails() -> None:
+    program = PROGRAM.format(body="forever()", before="").replace("Watchdog(1.3)", "Watchdog(1.3, 0.1)")
+    argv = [sys.executable, "-c", program]
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert done.returncode == 3
+    assert '"event": "run_cut_off"' in done.stderr
