@@ -377,3 +377,25 @@ async def test_a_run_fails_if_a_loop_could_not_do_its_work(
             break
     assert done.code == 3
     assert f"the loop {loop} could not do its work: No space left on device" in done.error
+
+
+async def finding_codes(installation: Installation) -> list[str]:
+    return [each["code"] for each in json.loads((await installation.command("status", "--json")).output)["findings"]]
+
+
+async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do_not_count(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, database={"visit_s": "1m"})
+    await installation.command("sync")
+    await run(installation)
+    await connection.execute("UPDATE outbox.visit SET seen_at = seen_at + interval '1 h'")
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, joined_at, seen_at, destinations)"
+        " VALUES ('killed', '1.6.0', now(), now(), now() + interval '1 h', '{shop}')"
+    )
+    assert await finding_codes(installation) == ["no_replica"]
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await run(installation)
+    assert await finding_codes(installation) == []
+    assert await rows(connection, "SELECT name FROM outbox.replica WHERE name = 'killed'") == []

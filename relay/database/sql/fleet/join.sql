@@ -11,7 +11,9 @@
 -- index   replica_pkey; migration_pkey.
 WITH expired AS (
     DELETE FROM outbox.replica r
-     WHERE r.seen_at < now() - interval '1 minute' AND r.name <> %(name)s
+     WHERE (r.seen_at < now() - interval '1 minute'
+            OR r.seen_at > statement_timestamp() + interval '1 minute' AND r.joined_at IS NOT NULL)
+       AND r.name <> %(name)s
        AND NOT EXISTS (SELECT
                          FROM jsonb_each(r.state) s
                         WHERE s.value ->> 'breaker' = 'held' AND (s.value ->> 'until')::float8 > date_part('epoch', now()))

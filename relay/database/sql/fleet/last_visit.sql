@@ -1,5 +1,5 @@
 -- The last visit of a replica, unless the visits have stopped: one may fail, and the next may be 30 s late.
--- last_beats.sql has the same limit.
+-- last_beats.sql has the same limit. A visit that is as far in the future is from before the clock was set back.
 --
 -- `breakers` are those of visit_breakers.sql, unless an operator has ended the wait since.
 --
@@ -11,4 +11,4 @@ SELECT v.seen_at, greatest(0, extract(epoch FROM now() - v.seen_at))::float8 AS 
           FROM jsonb_each(v.findings #> '{(breakers),destinations}') b
          WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = b.key AND d.resumed_at > v.seen_at)) AS breakers
   FROM outbox.visit v
- WHERE extract(epoch FROM now() - v.seen_at) < 2 * v.every_s + 30
+ WHERE abs(extract(epoch FROM now() - v.seen_at)) < 2 * v.every_s + 30
