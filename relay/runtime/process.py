@@ -92,6 +92,11 @@ class Process:
         """The names of the destinations that are skipped, because their configuration is invalid."""
         return self.settings.destination_names() - self.destinations.keys()
 
+    @property
+    def skipping(self) -> list[str]:
+        """The destinations with `on_dead: skip`."""
+        return sorted(name for name, each in self.destinations.items() if each.on_dead == "skip")
+
     def retention(self) -> RetentionSection:
         """The section `retention`, as of the last reload."""
         return self.settings.retention

@@ -91,17 +91,21 @@ class Replica:
 
         The sections that need a restart must be those that the replica started with (`relay.config.changes.live`).
         """
-        before = set(self.process.destinations), self.process.settings.registry.generation
+        before = self._what_decides_work()
         self.process.settings = settings
         self.process.destinations.replace(destinations)
         # Other changes, such as a renewed secret, make no job due, and must not start a serverless database.
-        may_make_due = before != (set(self.process.destinations), settings.registry.generation)
+        may_make_due = before != self._what_decides_work()
         for each in self._databases.by_name.values():
             if each.outbox is not None:
                 each.outbox.on_configured()
             if may_make_due:
                 each.doubt()
         self.process.loops.wake(LoopName.DATABASES)
+
+    def _what_decides_work(self) -> object:
+        process = self.process
+        return set(process.destinations), process.skipping, process.settings.registry.generation
 
     def note_configuration(self, refused_why: str | None, skipped: Mapping[str, str]) -> None:
         """Records why the configuration on disk was refused, if it was, and which destinations are skipped."""

@@ -45,6 +45,8 @@ class _Known(NamedTuple):
     calm: str
     found: Visited
     until_s: float
+    #: The parameter of that name with which it was asked.
+    skipping: object
 
 
 def refuse_unusable(schema: Comparison, name: str) -> None:
@@ -100,7 +102,7 @@ class Visitor:
 
     async def _ask(self, session: Session) -> Answer:
         began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
-        if known is None or began_s >= known.until_s:
+        if known is None or began_s >= known.until_s or known.skipping != self._process.skipping:
             visit, work = await self._ask_whole(session, parameters)
         else:
             [[visit]], self._recorded = await session.transact(("visit", parameters)), set()
@@ -109,7 +111,7 @@ class Visitor:
             [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             await self._compare()
-        return await self._remember(session, visit, work, began_s)
+        return await self._remember(session, visit, work, began_s, parameters)
 
     async def look(self, database: Database, *, waking: bool = False) -> Answer:
         """Asks the database for its identity and its work through the pool. `waking` is passed to `Junction.held`."""
@@ -117,7 +119,7 @@ class Visitor:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
         visit, work = await self._ask_whole(database, parameters)
-        return await self._remember(database, visit, work, began_s)
+        return await self._remember(database, visit, work, began_s, parameters)
 
     async def _ask_whole(self, source: Database | Session, parameters: Parameters) -> tuple[Row, Row]:
         """visit.sql removes the recorded breakers, so those that still hold are written in the same transaction."""
@@ -147,12 +149,14 @@ class Visitor:
             await self._compare()
             raise
 
-    async def _remember(self, source: Database | Session, visit: Row, work: Row, began_s: float) -> Answer:
+    async def _remember(
+        self, source: Database | Session, visit: Row, work: Row, began_s: float, asked: Parameters
+    ) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
         found, junction = work.into(Visited), self._process.junction
         self.paused = found.paused or ()
         lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
-        self._known = _Known(visit.calm, found, began_s + self._tidy_s()) if lasts else None
+        self._known = _Known(visit.calm, found, began_s + self._tidy_s(), asked["skipping"]) if lasts else None
         junction.resume(found.resumed or {}, began_s)
         if found.held is not None:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
@@ -191,6 +195,7 @@ class Visitor:
             "version": __version__,
             "every_s": self._section.visit_s,
             "destinations": sorted(process.destinations),
+            "skipping": process.skipping,
             "held": process.junction.held(name, retry=False, waking=waking),
             "held_retries": process.junction.held(name, retry=True, waking=waking),
             "endpoints": process.endpoint_policy is not None,

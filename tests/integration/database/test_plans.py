@@ -42,6 +42,7 @@ VISIT: Parameters = {
     "name": "r",
     "version": "1",
     "every_s": 300.0,
+    "skipping": list(DESTINATIONS),
     "endpoints": True,
     "tidy_s": 3_600.0,
     "findings": None,

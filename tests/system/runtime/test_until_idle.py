@@ -399,3 +399,16 @@ async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do
     await run(installation)
     assert await finding_codes(installation) == []
     assert await rows(connection, "SELECT name FROM outbox.replica WHERE name = 'killed'") == []
+
+
+async def test_the_first_run_with_on_dead_skip_frees_a_blocked_entity(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    shop = {"url": receiver.url(), "permanent_statuses": [422]}
+    installation.configure({"shop": shop})
+    receiver.answer = status(422)
+    await connection.execute(INSERT, ("shop", 1, 2))
+    assert (await run(installation))["dead"] == 1
+    receiver.answer = accept
+    installation.configure({"shop": shop | {"on_dead": "skip"}})
+    assert (await run(installation))["delivered"] == 1

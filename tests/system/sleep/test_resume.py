@@ -77,3 +77,20 @@ async def test_a_resume_ends_no_wait_that_began_after_it(site, several, other):
 
     # The replica reads the resume of `south` only now, and that of `north` for the second time.
     assert [await is_held_back(site, name) for name in ("south", "north")] == [True, True]
+
+
+async def test_a_reload_to_on_dead_skip_frees_the_entities_of_a_sleeping_database(site, dsns):
+    await site.configure(dsns, endpoints=None)
+    await site.start_asleep()
+    database, usual = min(dsns), site.receiver.answer
+    site.receiver.answer = status(500)
+    await site.insert(database, entity="order", max_attempts=1)
+    behind = await site.insert(database, entity="order")
+    await site.wake(database)
+    await site.until(database, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'dead'")
+    await site.asleep()
+    site.receiver.answer = usual
+
+    site.change("shop", on_dead="skip")
+
+    await behind.delivered()

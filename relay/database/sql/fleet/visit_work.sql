@@ -9,14 +9,15 @@
 --
 -- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
 -- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new database
--- without a job or a pause never wakes. `attended` says that another replica with the same `destinations` is connected,
--- and so will do that maintenance.
+-- without a job or a pause never wakes. It is also true while a dead letter blocks a lane of the destinations that are
+-- `skipping`. `attended` says that another replica with the same `destinations` is connected, and so will do that
+-- maintenance.
 --
 -- locks   none.
 -- index   job_due, in steps from range to range as in first_due.sql, until a job is due; job_running; job_pkey,
 --         operation_pkey, attempt_failed_at, expiry_pkey and migration_pkey from one end; destination_pkey;
 --         endpoint_pkey, endpoint_changed and endpoint_paused; replay_running; replay_job_pkey; erasure_unfinished;
---         outbox.replica whole.
+--         job_standing; outbox.replica whole.
 WITH RECURSIVE front AS (
     (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at
        FROM outbox.job j
@@ -112,7 +113,12 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
            AND (n.job_at IS NOT NULL
                 OR (SELECT min(a.failed_at) FROM outbox.attempt a) IS NOT NULL
                 OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.state = 'paused')
-                OR EXISTS (SELECT FROM outbox.erasure x WHERE x.awaited IS NOT NULL))) IS TRUE AS untidy,
+                OR EXISTS (SELECT FROM outbox.erasure x WHERE x.awaited IS NOT NULL))
+        OR (SELECT true
+              FROM unnest(%(skipping)s::text[]) AS k (name)
+             CROSS JOIN LATERAL (
+                   SELECT FROM outbox.job j WHERE j.status = 'dead' AND j.holds_lane AND j.destination = k.name LIMIT 1) h
+             LIMIT 1)) IS TRUE AS untidy,
        EXISTS (SELECT
                  FROM outbox.replica o
                 WHERE o.name <> %(name)s
