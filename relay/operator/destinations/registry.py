@@ -20,7 +20,7 @@ from relay.operator.destinations.remaining_jobs import Inherited, Remaining, rem
 from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
 from relay.operator.endpoints.oversight import tenant_of
 from relay.operator.status.backfills import being_backfilled
-from relay.operator.status.sleep import asleep
+from relay.operator.status.sleep import asleep, is_visited, visited_every_s
 from relay.operator.status.snapshot import Forecast, Status, forecast, status
 from relay.rules.matching.discard import rules_of
 from relay.text.escaping import escaped
@@ -265,9 +265,8 @@ class Destinations:
     async def served(self) -> set[str] | None:
         """Returns the destinations that a live or visiting replica has, or None if there is no such replica."""
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
-        if sleep := asleep(visits, replicas):
-            return set(sleep.destinations)
-        return {name for row in replicas for name in row.destinations} if replicas else None
+        visited = {name for name in visited_every_s(visits) if is_visited(name, visits, replicas)}
+        return visited.union(*(row.destinations for row in replicas)) if replicas or visits else None
 
 
 def no_such_destination(destination: str, known: Collection[str]) -> str:

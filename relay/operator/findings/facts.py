@@ -79,6 +79,8 @@ class Facts:
     table_problems: Sequence[str]
     #: What each replica reports about itself.
     reported: Mapping[str, Sequence[Finding]]
+    #: How long the jobs of each destination may wait for a visit or a run; `ep.*` stands for the endpoints.
+    visited_every_s: Mapping[str, float] = field(default_factory=dict)
     visited_at: datetime | None = None
     visit_s: float | None = None
 

@@ -58,7 +58,8 @@ class _Rule:
         self._jobs = facts.jobs.get(destination.name, NamedJobs())
         self._name = shell_word(destination.name, "NAME")
         self._waiting = destination.due + destination.later + destination.running + destination.blocked
-        self._late_s = LATE_S + (status.asleep.every_s if status.asleep else 0.0)
+        every_s = facts.visited_every_s.get(destination.name, status.asleep.every_s if status.asleep else 0.0)
+        self._late_s = LATE_S + every_s
         condition = destination.condition
         self._has_replica = condition is not None and bool(condition.replicas or condition.asleep)
 

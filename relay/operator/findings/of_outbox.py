@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from relay.model.capture import FAULT_DESTINATION
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import Code, Finding, finding
 from relay.operator.capture.listing import about_faulty_jobs
 from relay.operator.findings.facts import Facts
@@ -90,7 +91,8 @@ def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
     if endpoints.outage:
         cause, _, remedy = endpoints.outage.partition("; ")
         yield finding("endpoints_failing", "endpoints", cause, remedy)
-    is_late = facts.age_s(facts.endpoints_due_since) >= STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
+    every_s = facts.visited_every_s.get(ALL_ENDPOINTS, status.asleep.every_s if status.asleep else 0.0)
+    is_late = facts.age_s(facts.endpoints_due_since) >= STUCK_S + every_s
     is_unusable = any(each.code == "endpoints_unusable" for reported in facts.reported.values() for each in reported)
     if is_late and status.is_served and endpoints.last_5_min is None and not (endpoints.proxy_down or is_unusable):
         cause = "jobs of healthy endpoints are due, but no endpoint has got a request for 5 minutes"

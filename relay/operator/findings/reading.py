@@ -14,6 +14,7 @@ from relay.operator.capture.listing import captures_with_faults
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, NamedJobs, Registration
+from relay.operator.status.sleep import visited_every_s
 from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import received
@@ -51,11 +52,12 @@ def may_have_findings(expected: Expected) -> tuple[str, Parameters]:
 
 async def _facts(database: Database, status: Status, expected: Expected) -> Facts:
     with_jobs = [each.name for each in status.destinations if each.due or each.retrying or each.running or each.dead]
-    [outbox], registry, jobs, reported = await database.transact(
+    [outbox], registry, jobs, reported, visits = await database.transact(
         ("finding_outbox", {}),
         ("finding_registry", {}),
         ("finding_jobs", {"destinations": with_jobs, "cap": status.cap, "running": status.vacuum_holder is None}),
         ("replica_findings", {}),
+        ("last_visit", {}),
     )
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
     wanted = {*expected.topics, *(row.name for row in registry), *(status.asleep.destinations if status.asleep else ())}
@@ -69,6 +71,7 @@ async def _facts(database: Database, status: Status, expected: Expected) -> Fact
         },
         captures=await captures_with_faults(database),
         table_problems=await _table_problems(database),
+        visited_every_s=visited_every_s(visits),
         reported={row.replica: received(row.findings) for row in reported},
     )
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from relay.database.row import Row
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.rules.diagnosis.destination_condition import Condition, summarise
 
 
@@ -33,13 +34,40 @@ def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
     return None if replicas else next((row.into(Asleep) for row in visits), None)
 
 
+def visited_every_s(visits: Sequence[Row]) -> dict[str, float]:
+    """Returns the time between two visits or runs for each destination that has any; `ep.*` stands for the endpoints.
+
+    It also holds while a visitor is connected, since its jobs have waited for it.
+    """
+    if not visits:
+        return {}
+    [visit] = visits
+    visitors = [(each["destinations"], each["endpoints"], each["every_s"]) for each in visit.others]
+    visitors.append((visit.destinations, visit.endpoints, visit.every_s))
+    return {
+        name: every_s
+        for names, endpoints, every_s in visitors
+        for name in ([*names, ALL_ENDPOINTS] if endpoints else names)
+    }
+
+
+def is_visited(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> bool:
+    """Whether a replica that is not connected visits the database for this destination."""
+    return any(
+        (name in visit.destinations and all(each.name != visit.seen_by for each in replicas))
+        or any(name in each["destinations"] for each in visit.others)
+        for visit in visits
+    )
+
+
 def unpublished(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Condition | None:
     """Returns the condition of a destination that conditions.sql has not found; None if nobody serves the database."""
     if replicas:
         # A replica may have left since `replicas` was read, as happens whenever the database falls asleep.
-        return Condition(sum(name in each.destinations for each in replicas))
+        connected = sum(name in each.destinations for each in replicas)
+        return Condition(connected, asleep=not connected and is_visited(name, visits, replicas))
     if not visits:
         return None
     [visit] = visits
     states = [visit.breakers[name]] if name in visit.breakers else []
-    return replace(summarise(0, states, visit.now_epoch_s), asleep=name in visit.destinations)
+    return replace(summarise(0, states, visit.now_epoch_s), asleep=is_visited(name, visits, replicas))

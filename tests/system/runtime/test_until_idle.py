@@ -27,6 +27,7 @@ INSERT = (
     " SELECT 't', %s, 'entity-' || n %% nullif(%s, 0), '{}' FROM generate_series(1, %s) n"
 )
 LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600}
+WAITED = "UPDATE outbox.job SET (run_at, created_at) = (SELECT t, t FROM (VALUES (now() - %s::interval)) v (t))"
 AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
 
@@ -412,3 +413,42 @@ async def test_the_first_run_with_on_dead_skip_frees_a_blocked_entity(
     receiver.answer = accept
     installation.configure({"shop": shop | {"on_dead": "skip"}})
     assert (await run(installation))["delivered"] == 1
+
+
+async def test_a_punctual_run_at_work_has_no_overdue_jobs(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 0.001}}, database={"visit_s": "5m"})
+    await installation.command("sync")
+    await connection.execute(INSERT, ("shop", 0, 50))
+    await connection.execute(WAITED, ("4 min",))
+    await installation.spawn(arguments=("run", "--until-idle"))
+    await until(connection, "SELECT count(*) = 1 FROM outbox.replica")
+    assert await finding_codes(installation) == []
+    await connection.execute(WAITED, ("7 min",))
+    assert await finding_codes(installation) == ["jobs_overdue"]
+
+
+async def test_two_schedules_with_different_destinations_serve_both_until_one_stops(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    hook = {"url": receiver.url(), "rate_per_s": 0.001}
+    for name, every in (("hourly", "1h"), ("often", "1m")):
+        installation.configure({name: hook}, database={"visit_s": every})
+        await installation.command("sync")
+        await run(installation)
+    await connection.execute("UPDATE outbox.destination SET registered_at = now() - interval '1 d'")
+    await connection.execute(INSERT, ("hourly", 0, 1))
+    await connection.execute(WAITED, ("50 min",))
+    assert await finding_codes(installation) == []
+
+    await connection.execute(INSERT, ("often", 0, 50))
+    await installation.spawn(arguments=("run", "--until-idle"))
+    await until(connection, "SELECT count(*) = 1 FROM outbox.replica WHERE destinations = '{often}'")
+    assert await finding_codes(installation) == []
+
+    await connection.execute(
+        "UPDATE outbox.visit SET findings = (SELECT jsonb_object_agg(key, value || '{\"until\": 0}')"
+        " FROM jsonb_each(findings))"
+    )
+    assert await finding_codes(installation) == ["destination_unserved"]

@@ -6,6 +6,7 @@
 --
 -- `findings` are those of this replica about itself, or null. They count for as long as its visit does (last_visit.sql).
 -- The column also remembers a visitor of another version for that long, for visitors.sql.
+-- And it remembers what another visitor serves and this one does not, for last_visit.sql.
 --
 -- The commit does not wait for the disk, since the next visit replaces a row that a crash has lost.
 --
@@ -27,6 +28,12 @@ VALUES (%(name)s::text, %(version)s, %(every_s)s::float8, %(destinations)s::text
                               ELSE jsonb_build_object(concat(v.seen_by, ' ', v.version), jsonb_build_object(
                                        'findings', '[]'::jsonb, 'name', v.seen_by, 'version', v.version,
                                        'until', extract(epoch FROM v.seen_at) + 2 * v.every_s + 30))
+                          END || CASE
+                              WHEN v.seen_by = excluded.seen_by
+                                OR v.destinations <@ excluded.destinations AND v.endpoints <= excluded.endpoints THEN '{}'
+                              ELSE jsonb_build_object('(serves) ' || md5(ROW(v.destinations, v.endpoints)::text), jsonb_build_object(
+                                       'findings', '[]'::jsonb, 'destinations', v.destinations, 'endpoints', v.endpoints,
+                                       'every_s', v.every_s, 'until', extract(epoch FROM v.seen_at) + 2 * v.every_s + 30))
                           END) f
                     WHERE f.key <> excluded.seen_by AND (f.value ->> 'until')::float8 > extract(epoch FROM now()))
                   || excluded.findings
