@@ -9,9 +9,11 @@ from relay.model.capture import FAULT_DESTINATION
 from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import Code, Finding, finding
 from relay.operator.capture.listing import about_faulty_jobs
+from relay.operator.findings import of_table
 from relay.operator.findings.facts import Facts
 from relay.operator.findings.of_destination import STUCK_S
 from relay.operator.status.snapshot import Status
+from relay.operator.status.vacuum import VacuumHolder
 from relay.text.counts import counted, some_of
 from relay.text.times import duration
 
@@ -26,8 +28,14 @@ def findings(status: Status, facts: Facts) -> Iterator[Finding]:
         yield _unrouted(status, facts)
     yield from _captures(status, facts)
     yield from _endpoints(status, facts)
-    if holder := status.vacuum_holder:
-        yield finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
+
+
+def of_vacuum(holder: VacuumHolder | None, aged: Finding | None) -> Finding | None:
+    """Returns what the job table needs. A holder, such as a backup, does no harm to a table that is in good order."""
+    # Neither VACUUM nor REINDEX helps before the holder is gone.
+    if holder is not None and (aged or holder.dead_rows >= of_table.DEAD_ROWS):
+        return finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
+    return aged
 
 
 def of_tables(sentence: str) -> Finding:

@@ -27,9 +27,8 @@ async def examine(database: Database, expected: Expected) -> Status:
     destinations = [replace(each, last_error=of_destination.last_error(each, facts)) for each in status.destinations]
     status = replace(status, destinations=destinations)
     found = [*of_outbox.findings(status, facts), *of_destination.findings(status, facts)]
-    # Neither VACUUM nor REINDEX helps before the holder is gone.
-    if status.vacuum_holder is None and (aged := await _aged_table(database)):
-        found.append(aged)
+    if of_vacuum := of_outbox.of_vacuum(status.vacuum_holder, await _aged_table(database)):
+        found.append(of_vacuum)
     return replace(status, findings=worst_first(found))
 
 

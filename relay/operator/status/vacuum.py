@@ -61,4 +61,6 @@ def vacuum_holder(row: Row, *, marked: bool) -> VacuumHolder | None:
     if not ((marked and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
         return None
     remedy = _REMEDIES[row.kind].format(name=row.name, gid=row.gid, database=row.database)
+    if row.application == "pg_dump":
+        remedy = f"let the backup finish; only if jobs fall too far behind, {remedy}"
     return row.into(VacuumHolder, transactions=row.held_transactions, remedy=remedy)

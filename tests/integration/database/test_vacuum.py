@@ -12,6 +12,7 @@ from relay.cli.status_output import status_text
 from relay.database.connection.pool import Database
 from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
+from relay.operator.findings import of_table
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine
 from relay.operator.status import vacuum
@@ -21,6 +22,7 @@ from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
 from tests.support.table import PATIENCE_S
 
+USUAL_DEAD_ROWS = of_table.DEAD_ROWS
 SNAPSHOT = b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1"
 WRITE = b"SELECT pg_current_xact_id()"
 Named = Callable[[str], Awaitable[Status]]
@@ -43,6 +45,7 @@ async def holder(database: str) -> AsyncIterator[Connection]:
 def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
     """Returns the status once it names this holder. Autovacuum may have an older snapshot for a moment."""
     monkeypatch.setattr(vacuum, "_HELD_TRANSACTIONS", 1)
+    monkeypatch.setattr(of_table, "DEAD_ROWS", 0)
 
     async def named_(label: str) -> Status:
         await jobs.add()
@@ -71,6 +74,18 @@ async def test_a_session_is_named_with_the_statement_that_ends_it(
     assert f"vacuum is held back by session {pid} (user postgres, application report" in text
     assert f"SELECT pg_terminate_backend({pid})" in text
     assert "\x1b" not in text
+
+
+async def test_a_long_backup_beside_few_dead_rows_is_no_finding(
+    named: Named, holder: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(of_table, "DEAD_ROWS", USUAL_DEAD_ROWS)
+    await holder.execute("SET application_name = pg_dump")
+    await holder.commit()
+    await holder.execute(SNAPSHOT)
+    found = await named(f"session {holder.info.backend_pid}")
+    assert "vacuum_held_back" not in [each.code for each in found.findings]
+    assert found.vacuum_holder.remedy.startswith("let the backup finish")
 
 
 async def test_a_writer_in_another_database_is_named_before_the_snapshots_that_it_holds_back(

@@ -318,6 +318,7 @@ async def transaction_is_forgotten(it):
     await it.start()
     other = await it.stack.enter_async_context(connected(it.dsn))
     await other.execute("BEGIN; SELECT pg_current_xact_id()")
+    await execute(it.dsn, *DEAD_ROWS)
     await it.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
     await it.sql((yield)["remedy"].partition("run ")[2])
     await other.close()
