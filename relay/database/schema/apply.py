@@ -13,8 +13,8 @@ from relay.database.schema.roles import without_roles
 from relay.database.schema.upgrade import (
     CREATE_TABLE,
     NEEDS_FINITE_TIMES,
-    keep_dependents,
     locks,
+    preparations,
     record,
     with_correction,
 )
@@ -60,7 +60,7 @@ async def _apply(
                 # Recorded first: the primary key stops a second process even if the advisory lock was lost.
                 await connection.execute(record(migration))
                 # In one message, so that the time for which tables are locked includes only one more round trip.
-                statements = [*locks(files), *keep_dependents(migration), *texts]
+                statements = [*locks(files), *preparations(migration), *texts]
                 await connection.execute(b";\n".join(statements))
         else:
             # Such a file can be run again: it drops a half-built index before it builds one.

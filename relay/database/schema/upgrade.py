@@ -28,6 +28,8 @@ CREATE TABLE IF NOT EXISTS outbox.migration (
 """
 #: This migration refuses infinite times, so finite_times.sql runs before it.
 NEEDS_FINITE_TIMES = "0011_times"
+#: From this migration on, a swapped table's changes are held, and an endpoint's filter is checked only when it changes.
+CORRECTIONS = "0052_corrections"
 # The first of these two migrations refuses topics that producers of schema 9 may use, and the second allows them again.
 # So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
 # it runs again in its own turn.
@@ -109,7 +111,12 @@ def table_locks(tables: Collection[str], exclusive: Collection[str]) -> list[byt
     return [named.as_bytes(), SQL["lock_tables"]]
 
 
-def keep_dependents(migration: Migration) -> list[bytes]:
+def preparations(migration: Migration) -> list[bytes]:
+    """Returns the statements that run just before the file, for what a database in use may contain."""
+    return [*_keep_dependents(migration), *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS else [])]
+
+
+def _keep_dependents(migration: Migration) -> list[bytes]:
     """Returns the statements that let a user's objects outlast the function that this migration drops, if any."""
     function = REPLACED_FUNCTIONS.get(migration.name)
     if function is None:
@@ -147,7 +154,7 @@ def script(after: int = 0, *, one_login: bool = False) -> str:
         if after and migration.name == NEEDS_FINITE_TIMES:
             parts.append(SQL["finite_times"].strip() + b";")
         if after:
-            parts += _ended(keep_dependents(migration))
+            parts += _ended(preparations(migration))
         parts.append((without_roles(migration.sql) if one_login else migration.sql).strip())
     parts += _ended([_BECOME_LOGIN])
     return b"\n\n".join(parts).decode() + "\n"

@@ -1,0 +1,32 @@
+"""`relay migrate` on what an earlier release has left in states that are rare."""
+
+import psycopg
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.database.schema.upgrade import script
+
+ENDPOINT = """
+INSERT INTO outbox.endpoint_setting VALUES (true, true, 5, false, 0);
+INSERT INTO outbox.topic VALUES ('orders.created', '', NULL, '{*}', true);
+SELECT outbox.add_endpoint('acme', 'https://example.com/');
+UPDATE outbox.endpoint SET unsealed = NULL, key_id = 'k', sealed = 'x';
+SELECT outbox.change_endpoint('acme', name, headers => '{"X-A": "b"}', filter => '{"path": "$.a", "exists": true}')
+  FROM outbox.endpoint
+"""
+
+
+@pytest.fixture
+async def at_50(new_database: str) -> str:
+    await migrate(new_database, migrations()[:50])
+    return new_database
+
+
+@pytest.mark.parametrize("by", ["command", "script"])
+async def test_a_filter_that_no_replica_has_checked_yet_is_checked_after_the_upgrade(at_50: str, by: str) -> None:
+    with psycopg.connect(at_50, autocommit=True) as connection:
+        connection.execute(ENDPOINT)
+        await migrate(at_50) if by == "command" else connection.execute(script(50).encode())
+        [(unsealed,)] = connection.execute("SELECT unsealed FROM outbox.endpoint")
+    assert unsealed.keys() == {"headers", "filter"}
