@@ -11,6 +11,7 @@ from relay.database.schema.migration import Migration
 from relay.database.schema.migrator import Migrator
 from relay.database.schema.roles import without_roles
 from relay.database.schema.upgrade import (
+    CORRECTIONS,
     CREATE_TABLE,
     NEEDS_FINITE_TIMES,
     locks,
@@ -20,6 +21,7 @@ from relay.database.schema.upgrade import (
 )
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.model.capture import FAULT_DESTINATION
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 
@@ -41,6 +43,17 @@ async def apply_all(
         files = with_correction(migration, missing)
         await retried(migration.name, functools.partial(_apply, worker, owner, files, tell, one_login=one_login))
     tell(f"applied {', '.join(m.name for m in missing)}")
+    if missing[0].version > 1 and any(m.name == CORRECTIONS for m in missing):
+        await _name_held_captures(worker, owner, tell)
+
+
+async def _name_held_captures(worker: Migrator, owner: str, tell: Callable[[str], None]) -> None:
+    async with worker.transaction(role=owner) as connection:
+        async for table, successor in await connection.execute(SQL["held_captures"]):
+            tell(
+                f"the changes of {table} go to {FAULT_DESTINATION} from now on, since {successor} has taken its name; "
+                "if they are still wanted, capture it again"
+            )
 
 
 async def _apply(

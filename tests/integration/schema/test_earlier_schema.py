@@ -30,3 +30,20 @@ async def test_a_filter_that_no_replica_has_checked_yet_is_checked_after_the_upg
         await migrate(at_50) if by == "command" else connection.execute(script(50).encode())
         [(unsealed,)] = connection.execute("SELECT unsealed FROM outbox.endpoint")
     assert unsealed.keys() == {"headers", "filter"}
+
+
+async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str) -> None:
+    with psycopg.connect(at_50, autocommit=True) as connection:
+        for table in ("orders", "sound", "parted"):
+            connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY); SELECT outbox.capture('{table}')")
+        connection.execute("""
+            ALTER TABLE orders RENAME TO retired; CREATE TABLE orders (id int PRIMARY KEY);
+            ALTER TABLE parted RENAME TO early; CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
+            ALTER TABLE parted ATTACH PARTITION early DEFAULT""")
+        told: list[str] = []
+        await migrate(at_50, tell=told.append)
+        connection.execute("INSERT INTO retired VALUES (1); INSERT INTO sound VALUES (1); INSERT INTO early VALUES (1)")
+        held = connection.execute("SELECT topic FROM outbox.job WHERE destination = 'capture-fault'").fetchall()
+    [said] = [each for each in told if "capture-fault" in each]
+    assert said.startswith("the changes of public.retired go to capture-fault from now on, since public.orders has")
+    assert held == [("orders.created",)]

@@ -1,0 +1,8 @@
+-- The captured tables whose changes go to capture-fault, since another table has taken their name; see
+-- outbox_capture.judge.
+--
+-- locks   none: reads the catalog only.
+-- order   topic.
+SELECT c.tbl::text, outbox.capture_successor(c.tbl)::text
+  FROM outbox.captures() c
+ WHERE outbox.capture_successor(c.tbl) <> ALL (ARRAY(SELECT pg_catalog.pg_partition_ancestors(c.tbl)) || c.tbl)
