@@ -16,6 +16,7 @@ from tests.system.docs import manual, reference
 # The chart is rendered last, because Helm checks the values against the chart's schema.
 GENERATORS: dict[Path, Callable[[], str]] = {
     snapshot.OBJECTS: snapshot.objects_of_migrations,
+    snapshot.HISTORY: snapshot.history_of_migrations,
     snapshot.CATALOG: snapshot.of_migrations,
     reference.PAGE: reference.reference,
     outline.FILE: outlined,

@@ -12,7 +12,7 @@ _HASHED = frozenset({"function", "view"})
 # Only a database with objects that depend on a replaced function has such a function; see keep_function.sql.
 _FORWARDER = re.compile(r"\boutbox\.\w+_before_\d{4}\(")
 _ONE_LOGIN = ("table", "one_login")
-_OF_CAPTURE = re.compile(r"(^| on )outbox_capture(\.|$)")
+OF_CAPTURE = re.compile(r"(^| on )outbox_capture(\.|$)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +55,11 @@ def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
     if found.pop(_ONE_LOGIN, None):
         wanted = {key: each for key, each in wanted.items() if not key[1].startswith("to outbox_")}
     # The first capture fills its schema, which an administrator may have created before.
-    has_captured = any(kind == "function" and _OF_CAPTURE.search(name) for kind, name in found)
+    has_captured = any(kind == "function" and OF_CAPTURE.search(name) for kind, name in found)
     return [
         Difference(*key, wanted.get(key), found.get(key))
         for key in sorted(wanted.keys() | found.keys())
-        if wanted.get(key) != found.get(key) and (has_captured or not _OF_CAPTURE.search(key[1]))
+        if wanted.get(key) != found.get(key) and (has_captured or not OF_CAPTURE.search(key[1]))
     ]
 
 

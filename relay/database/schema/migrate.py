@@ -24,7 +24,7 @@ from relay.database.schema.migration import Comparison, Migration, judge, migrat
 from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
 from relay.database.schema.ownership import repair_ownership
 from relay.database.schema.preflight import HIDDEN, Preflight, preflight, refuse_database, refuse_user
-from relay.database.schema.restore import adopt, grant_to_roles, restore_grants, restore_trigger_mode
+from relay.database.schema.restore import adopt, grant_to_roles, restore_grants, restore_trigger_mode, unrecorded
 from relay.database.schema.roles import FOUND_ROLES, ONE_LOGIN, goes_without_roles, name_direct_grants
 from relay.database.schema.upgrade import CREATE_SCHEMA
 from relay.database.statements import SQL
@@ -124,16 +124,17 @@ async def _upgrade(
     refuse_database(found)
     applied = await _applied(worker, found, wanted)
     missing = [m for m in wanted if m.version not in applied]
-    is_unrecorded = bool(missing and not applied and found.tables)
     one_login = goes_without_roles(found, roles=roles)
     if missing or one_login != found.one_login:
         refuse_user(found)
+    built = await unrecorded(worker, wanted) if missing and not applied and found.tables else ()
+    applied, missing = applied | {m.version for m in built}, missing[len(built) :]
     async with worker.transaction() as connection:
-        if missing and not is_unrecorded:
+        if missing:
             await refuse_collisions(connection, missing)
         if missing and applied and not one_login:
             await name_direct_grants(connection, max(applied), tell)
-    await _refuse_shared_session(worker, found, [] if is_unrecorded else missing, endpoints=endpoints)
+    await _refuse_shared_session(worker, found, missing, endpoints=endpoints)
 
     changes: list[str] = []
 
@@ -145,15 +146,15 @@ async def _upgrade(
     # A migration can change only what the owner owns.
     await retried("the owners", lambda: repair_ownership(worker, max(applied, default=0), said))
     await _create_schema(worker, found, said, one_login=one_login)
-    if is_unrecorded:
-        await adopt(worker, missing, said)
-    elif missing:
+    if built:
+        await adopt(worker, built, said)
+    if missing:
         await apply_all(worker, missing, said, one_login=one_login)
     await _repair(worker, said, add_roles=one_login and bool(roles))
-    built = endpoints and await set_up_endpoints(worker, tell, one_login=one_login and not roles)
-    if not (changes or built):
+    indexed = endpoints and await set_up_endpoints(worker, tell, one_login=one_login and not roles)
+    if not (changes or indexed):
         tell("nothing to do")
-    return [m.name for m in missing]
+    return [m.name for m in (*built, *missing)]
 
 
 async def _refuse_shared_session(

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from psycopg import AsyncConnection
 
 from relay.database.schema.diff import Difference, differences
+from relay.database.schema.history import version_of
 from relay.database.schema.migration import Migration, known_migrations
 from relay.database.schema.migrator import Migrator
 from relay.database.schema.objects import Object, objects_at, owned_names
@@ -15,22 +16,30 @@ from relay.database.statements import SQL
 from relay.errors import SchemaError
 
 
-async def adopt(worker: Migrator, missing: Sequence[Migration], tell: Callable[[str], None]) -> None:
-    """Records the missing migrations as applied, if schema outbox matches them. Grants may differ.
+async def unrecorded(worker: Migrator, wanted: Sequence[Migration]) -> Sequence[Migration]:
+    """Returns the migrations that have built schema outbox: all, or those of an earlier version. Grants may differ.
 
     Raises SchemaError if anything else differs.
     """
-    found = [each.sentence for each in await _differences(worker) if each.kind != "grant" and each.wanted]
-    if found:
-        more = f", and {len(found) - 1} more" if found[1:] else ""
-        raise SchemaError(
-            f"outbox.migration has no rows, and schema outbox differs from what this version's migrations build: "
-            f"{found[0]}{more}; restore the rows of outbox.migration from the backup"
-        )
+    rows = await worker.fetch("catalog")
+    found = [each.sentence for each in differences(rows) if each.kind != "grant" and each.wanted]
+    if not found:
+        return wanted
+    if version := version_of(rows, below=wanted[-1].version):
+        return wanted[:version]
+    more = f", and {len(found) - 1} more" if found[1:] else ""
+    raise SchemaError(
+        f"outbox.migration has no rows, and schema outbox differs from what this version's migrations build: "
+        f"{found[0]}{more}; restore the rows of outbox.migration from the backup"
+    )
+
+
+async def adopt(worker: Migrator, built: Sequence[Migration], tell: Callable[[str], None]) -> None:
+    """Records these migrations as applied."""
     async with worker.transaction() as connection:
-        for migration in missing:
+        for migration in built:
             await connection.execute(record(migration))
-    tell(f"recorded {', '.join(m.name for m in missing)}: schema outbox matches them")
+    tell(f"recorded {', '.join(m.name for m in built)}: schema outbox matches them")
 
 
 async def restore_grants(worker: Migrator, tell: Callable[[str], None]) -> None:

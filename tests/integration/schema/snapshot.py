@@ -1,4 +1,4 @@
-"""Writes catalog.txt and objects.txt in relay/database/schema, from a fresh database: `make generate`."""
+"""Writes catalog.txt, history.txt and objects.txt in relay/database/schema, from a fresh database: `make generate`."""
 
 import asyncio
 from pathlib import Path
@@ -7,6 +7,7 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
+from relay.database.schema.history import digests
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, with_correction
@@ -16,6 +17,7 @@ from tests.support.postgres import Postgres
 
 CATALOG = Path(__file__).parents[3] / "relay/database/schema/catalog.txt"
 OBJECTS = CATALOG.with_name("objects.txt")
+HISTORY = CATALOG.with_name("history.txt")
 
 
 async def snapshot(dsn: str) -> str:
@@ -57,3 +59,24 @@ def objects_of_migrations() -> str:
             before = set(now)
     lives += [(*each, since, 0) for each, since in alive.items()]
     return "".join("\t".join(map(str, each)) + "\n" for each in sorted(lives))
+
+
+def history_of_migrations() -> str:
+    """Returns the text of history.txt: each definition's hashes, its first migration, and the one that ends it or 0."""
+    lives, alive = [], {}
+    with (
+        Sandbox() as sandbox,
+        Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres,
+        psycopg.connect(postgres.dsn(), autocommit=True, options="-c search_path=pg_catalog") as connection,
+    ):
+        connection.execute(CREATE_SCHEMA + CREATE_TABLE)
+        for migration in migrations():
+            for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
+                connection.execute(statement)
+            with connection.transaction():
+                connection.execute(SQL["print_settings"], {})
+                now = digests(connection.execute(SQL["catalog"], {}))
+            lives += [(alive.pop(each), migration.version, each) for each in alive.keys() - now]
+            alive |= dict.fromkeys(now - alive.keys(), migration.version)
+    lives += [(since, 0, each) for each, since in alive.items()]
+    return "".join(sorted(f"{name} {definition} {since} {until}\n" for since, until, (name, definition) in lives))

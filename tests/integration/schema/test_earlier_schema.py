@@ -1,11 +1,18 @@
 """`relay migrate` on what an earlier release has left in states that are rare."""
 
+from pathlib import Path
+
 import psycopg
 import pytest
 
-from relay.database.schema.migrate import migrate
+from relay.database.connection.pool import Database
+from relay.database.schema.diff import diff_schema
+from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script
+from relay.errors import SchemaError
+from tests.integration.schema.restored import dump, restore
+from tests.support.postgres import Postgres
 
 ENDPOINT = """
 INSERT INTO outbox.endpoint_setting VALUES (true, true, 5, false, 0);
@@ -47,3 +54,24 @@ async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str
     [said] = [each for each in told if "capture-fault" in each]
     assert said.startswith("the changes of public.retired go to capture-fault from now on, since public.orders has")
     assert held == [("orders.created",)]
+
+
+@pytest.mark.parametrize("version", [pytest.param(each, marks=pytest.mark.long) for each in (32, 42, 44, 47, 51)] + [50])
+async def test_a_dump_of_an_earlier_schema_without_rows_is_upgraded(
+    postgres: Postgres, new_database: str, tmp_path: Path, version: int
+) -> None:
+    await migrate(new_database, migrations()[:version])
+    with psycopg.connect(new_database, autocommit=True) as connection:
+        dump(postgres, new_database, tmp_path / "dump", "--schema-only", "--no-owner", "--no-privileges")
+        connection.execute("DROP SCHEMA outbox CASCADE")
+    restore(postgres, tmp_path / "dump", new_database)
+    await migrate(new_database)
+    async with Database(new_database, name="test") as database:
+        assert ((await compare(new_database)).verdict, await diff_schema(database)) == ("same", [])
+
+
+async def test_an_earlier_schema_without_rows_is_refused_if_it_differs(at_50: str) -> None:
+    with psycopg.connect(at_50, autocommit=True) as connection:
+        connection.execute("TRUNCATE outbox.migration; DROP INDEX outbox.job_died")
+    with pytest.raises(SchemaError, match="has no rows"):
+        await migrate(at_50)
