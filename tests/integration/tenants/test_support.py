@@ -114,3 +114,18 @@ async def test_an_admin_gets_a_read_only_link_to_the_portal_which_is_audited(
         connection, "SELECT actor, destination, detail FROM outbox.operation WHERE verb = 'portal open'"
     )
     assert ("Ada" in actor, entry) == (True, [name, {"tenant": "acme", "read_only": True, "why": "ticket 7"}])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "job retry --all",
+        "job retry --destination {name}",
+        "job retry --tenant acme",
+        "job cancel --destination {name}",
+        "dead redrive --all",
+        "dead discard --all --why test",
+    ],
+)
+async def test_a_reader_may_make_a_dry_run(reader: Installation, name: str, command: str) -> None:
+    assert "permission denied" not in await said(reader, f"{command.format(name=name)} --dry-run")

@@ -26,6 +26,7 @@ CASES: dict[str, Parameters] = {
     "tenant_jobs_by_id": {**IDS, "max_attempts": 12},
     "tenant_outcomes": SCAN,
     "endpoint_waits": {"tenant": "acme", "name": NAME},
+    "probes_awaited": {"name": NAME},
     "probe_waiters": {"ids": [1, 2, 3]},
     "tenant_jobs_delete": IDS,
     "tenant_jobs_forget": IDS,

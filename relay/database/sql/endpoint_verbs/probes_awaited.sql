@@ -1,10 +1,20 @@
 -- The endpoints whose planned probe keeps a due job waiting. A `name` that is null matches everything.
 --
 -- locks   none.
--- index   endpoint_probe; job_due, in outbox.first_run_at.
+-- index   endpoint_probe; job_due, from the start of each range. outbox_reader may not call outbox.first_run_at.
 -- order   name.
 SELECT e.name
   FROM outbox.endpoint e
  WHERE e.probe_at > now() AND (%(name)s::text IS NULL OR e.name = %(name)s::text)
-   AND outbox.first_run_at(e.name) <= now()
+   AND (SELECT min(f.run_at)
+          FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+         CROSS JOIN unnest('{f,t}'::boolean[]) AS k (retries)
+         CROSS JOIN LATERAL (
+               SELECT j.run_at
+                 FROM outbox.job j
+                WHERE j.status = 'pending' AND j.destination = e.name
+                  AND j.priority = p.priority AND (j.attempts > 0) = k.retries
+                ORDER BY j.run_at, j.id
+                LIMIT 1
+               ) f) <= now()
  ORDER BY e.name
