@@ -3,6 +3,7 @@
 It reads only the keys of the configuration file, since the imports of a validation would take a second at each Tab.
 """
 
+import contextlib
 import os
 import re
 from dataclasses import dataclass
@@ -10,6 +11,8 @@ from pathlib import Path
 
 import click
 from click.shell_completion import CompletionItem
+
+from relay.errors import ConfigError
 
 # No other key can be a name, and the shell must not get one.
 _NAME = re.compile(r"[\w.-]+", re.ASCII)
@@ -23,15 +26,24 @@ class Names:
 
     def __call__(self, context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
         """Returns those that begin with `incomplete`; none if the file cannot be read."""
-        import yaml  # noqa: PLC0415 - no other completion needs it
-
         # The same file as in `relay.config.load`.
         file = context.obj or context.find_root().params.get("config") or os.environ.get("RELAY_CONFIG") or "relay.yaml"
-        try:
-            found = yaml.load(Path(file).read_bytes(), yaml.BaseLoader)  # noqa: S506 - it builds only texts
-        except (OSError, yaml.YAMLError, RecursionError):
-            return []
+        found = _content(Path(file))
         for key in self.place:
             found = found.get(key) if isinstance(found, dict) else None
         names = filter(_NAME.fullmatch, found if isinstance(found, dict) else ())
         return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
+
+
+def _content(file: Path) -> object:
+    """Returns what the file says, or None. Only the relay's own reader knows merge keys, and all of JSON."""
+    import yaml  # noqa: PLC0415 - no other completion needs it
+
+    with contextlib.suppress(OSError, yaml.YAMLError, RecursionError):
+        if b"<<" not in (data := file.read_bytes()):
+            return yaml.load(data, yaml.BaseLoader)  # noqa: S506 - it builds only texts
+    from relay.config import yaml_file  # noqa: PLC0415 - it is slow to import
+
+    with contextlib.suppress(ConfigError):
+        return yaml_file.parse_mapping(str(file), yaml_file.read_text(file), ())[0]
+    return None

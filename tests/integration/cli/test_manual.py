@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import click
+import pytest
 
 from relay.cli import main
 from tests.integration.cli.conftest import CONFIGURATION, Relay
@@ -54,6 +55,20 @@ async def complete(run_relay: Relay, configured: Path, *typed: str) -> list[str]
 async def test_destinations_are_completed_from_the_configuration(run_relay: Relay, configured: Path) -> None:
     assert await complete(run_relay, configured, "ping", "") == ["billing", "search"]
     assert await complete(run_relay, configured, "pause", "se") == ["search"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{\n\t"destinations": {\n\t\t"billing": {"url": "https://billing.example/"}\n\t}\n}',
+        "destinations:\n  billing: {url: 'https://billing.example/', egress: [::1]}",
+        "destinations:\n  <<: {billing: {url: 'https://billing.example/'}}",
+    ],
+    ids=["JSON with tabs", "an IPv6 address", "a merge key"],
+)
+async def test_every_file_that_the_relay_reads_has_its_names(run_relay: Relay, tmp_path: Path, text: str) -> None:
+    (tmp_path / "other.yaml").write_text(text)
+    assert await complete(run_relay, tmp_path / "other.yaml", "ping", "") == ["billing"]
 
 
 async def test_the_configuration_file_may_be_named_after_the_command(run_relay: Relay, configured: Path) -> None:
