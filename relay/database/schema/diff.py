@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
+from relay.database.schema.migration import known_migrations
+from relay.database.schema.objects import Object, objects_at
 
 # catalog.sql has only a hash of their definitions, which is not worth showing.
 _HASHED = frozenset({"function", "view"})
@@ -23,6 +25,17 @@ class Difference:
     name: str
     wanted: str | None
     found: str | None
+
+    @property
+    def is_lost_grant(self) -> bool:
+        """Whether a restore explains it: all or part of a grant is missing, or PUBLIC may call a function."""
+        if self.kind != "grant":
+            return False
+        if self.wanted is None:
+            name = self.name.removeprefix("to PUBLIC on ")
+            version = known_migrations()[-1].version
+            return name.startswith("outbox_capture") or Object("function", name) in objects_at(version)
+        return not set(self.wanted.split(", ")) <= set((self.found or "").split(", "))
 
     @property
     def sentence(self) -> str:

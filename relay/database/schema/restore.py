@@ -8,7 +8,7 @@ from relay.database.schema.diff import Difference, differences
 from relay.database.schema.history import version_of
 from relay.database.schema.migration import Migration, known_migrations
 from relay.database.schema.migrator import Migrator
-from relay.database.schema.objects import Object, objects_at, owned_names
+from relay.database.schema.objects import owned_names
 from relay.database.schema.preflight import preflight, refuse_user
 from relay.database.schema.roles import without_roles
 from relay.database.schema.upgrade import record, table_locks
@@ -44,7 +44,7 @@ async def adopt(worker: Migrator, built: Sequence[Migration], tell: Callable[[st
 
 async def restore_grants(worker: Migrator, tell: Callable[[str], None]) -> None:
     """Creates the missing grants of this version's schema."""
-    if not any(_is_missing_grant(each) for each in await _differences(worker)):
+    if not any(each.is_lost_grant for each in await _differences(worker)):
         return
     async with worker.transaction() as connection:
         found = await preflight(connection)
@@ -81,15 +81,3 @@ async def restore_trigger_mode(worker: Migrator, tell: Callable[[str], None]) ->
 
 async def _differences(worker: Migrator) -> list[Difference]:
     return differences(await worker.fetch("catalog"))
-
-
-def _is_missing_grant(difference: Difference) -> bool:
-    """Whether a restore explains the difference: all or part of a grant is missing, or PUBLIC may call a function."""
-    if difference.kind != "grant":
-        return False
-    if difference.wanted is None:
-        name = difference.name.removeprefix("to PUBLIC on ")
-        return name.startswith("outbox_capture") or Object("function", name) in objects_at(
-            known_migrations()[-1].version
-        )
-    return not set(difference.wanted.split(", ")) <= set((difference.found or "").split(", "))

@@ -26,10 +26,13 @@ from relay.operator.check.login import check_login
 from relay.operator.check.verdict import Verdict
 from relay.operator.findings.of_databases import unavailable
 from relay.operator.findings.of_outbox import of_tables
+from relay.text.counts import counted
 
 REACHABLE = Verdict("database", "ok", "reachable")
 _PRIVILEGED = Verdict("privileges", "ok", "this user has every privilege that a replica needs")
 _DIFFERENCE = "schema difference"
+_FOR_LASTVAL = "to PUBLIC on outbox_capture.last_id"
+_REGRANT = "run `relay migrate`, which restores them"
 _ONLY_OWNER = "this outbox has one login: connect as its owner, or add the roles with `relay migrate --roles`"
 _RESTORE = "its role outbox_relay has lost these grants: run `relay migrate`, which restores them"
 _RESTORE_READER = "its role outbox_reader has lost a grant: have the owner of the schema run `relay migrate`"
@@ -71,18 +74,18 @@ async def check_database(
     yield Verdict("schema", "ok" if schema.verdict == "same" else "warning", schema.sentence)
     if compare_schema and schema.verdict != "same":
         yield Verdict(_DIFFERENCE, "warning", "not checked: the database does not have this version's schema")
-    compare_schema = compare_schema and schema.verdict == "same"
-    async for verdict in _connected(settings, destinations, compare_schema=compare_schema):
+    is_current = schema.verdict == "same"
+    async for verdict in _connected(settings, destinations, compare_schema=compare_schema, is_current=is_current):
         yield verdict
     yield await _listen(settings)
 
 
 async def _connected(
-    settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool
+    settings: Settings, destinations: tuple[Destination, ...], *, compare_schema: bool, is_current: bool
 ) -> AsyncIterator[Verdict]:
     dsn = settings.database.current_dsn()
     async with Database(dsn, name="relay check", pool_size=2, prepared_statements=False) as database:
-        if compare_schema:
+        if compare_schema and is_current:
             for verdict in await _differences(database):
                 yield verdict
         async with database.transaction() as transaction:
@@ -98,6 +101,8 @@ async def _connected(
                 yield verdict
             return
         yield Verdict("privileges", "warning", ONE_LOGIN) if roles.one_login else _PRIVILEGED
+        if is_current and (verdict := await _lost_grants(database)):
+            yield verdict
         yield _clocks(await clock.offset_s(database))
         async with database.transaction() as transaction:
             in_rows = await sequence_problems(transaction)
@@ -108,6 +113,17 @@ async def _connected(
             yield Verdict("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
         for verdict in await check_deployment(database, settings, destinations):
             yield verdict
+
+
+async def _lost_grants(database: Database) -> Verdict | None:
+    """Reports what a restore without privileges takes from other users. The owner of the outbox notices none of it."""
+    lost = [each for each in await diff_schema(database) if each.is_lost_grant]
+    if not lost:
+        return None
+    cause = f"schema outbox has {counted(len(lost), 'grant')} missing or too wide, as after `pg_restore --no-acl`"
+    if any(each.name == _FOR_LASTVAL and each.found is None for each in lost):
+        return Verdict("grants", "fault", f"{cause}, so lastval() fails for writers of a captured table: {_REGRANT}")
+    return Verdict("grants", "warning", f"{cause}, which may lock producers or readers out: {_REGRANT}")
 
 
 async def _unprivileged(

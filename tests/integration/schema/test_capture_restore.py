@@ -7,9 +7,11 @@ import psycopg
 import pytest
 from psycopg import errors
 
+from relay.config import load
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
+from relay.operator.check.database import check_database
 from tests.integration.schema.captured import PARTITIONED, Shop, one
 from tests.integration.schema.restored import dump, program, restore
 from tests.support.pages import snippet
@@ -115,3 +117,22 @@ async def test_a_change_of_the_captures_schema_is_named_until_it_is_prepared_aga
 async def test_a_schema_that_waits_for_the_first_capture_is_no_difference(new_shop: Shop) -> None:
     new_shop.admin.execute("CREATE SCHEMA outbox_capture AUTHORIZATION capture_outbox")
     assert await sentences(new_shop.dsn) == []
+
+
+@pytest.mark.parametrize(("captured", "level"), [(True, "fault"), (False, "warning")])
+async def test_the_check_reports_a_restore_without_privileges_until_it_is_repaired(
+    postgres: Postgres, copy: str, new_database: str, tmp_path: Path, *, captured: bool, level: str
+) -> None:
+    async def levels() -> list[str]:
+        settings = load(None, {"RELAY_DATABASE_DSN": new_database})
+        verdicts = [each async for each in check_database(settings, (), compare_schema=False)]
+        return [each.level for each in verdicts if each.subject == "grants"]
+
+    if captured:
+        with psycopg.connect(copy, autocommit=True) as connection:
+            connection.execute("CREATE TABLE orders (id serial PRIMARY KEY); SELECT outbox.capture('orders')")
+    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
+    restore(postgres, tmp_path / "dump", new_database, "--no-acl")
+    assert await levels() == [level]
+    await migrate(new_database)
+    assert await levels() == []
