@@ -59,6 +59,7 @@ class CaptureProblem:
         "column_gone",
         "key_changed",
         "replaced",
+        "topic_shared",
         "renamed",
         "replicated",
         "children",

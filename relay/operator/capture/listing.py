@@ -1,6 +1,8 @@
 """Lists the captured tables, for the command line, `relay check` and the dashboard."""
 
 import json
+from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from relay.database.connection.pool import Database
@@ -86,10 +88,15 @@ async def defined_captures(database: Database) -> list[Capture]:
 
 async def captures_with_faults(database: Database) -> list[Capture]:
     """Returns the captures, with only those of their problems that stop or falsify events."""
-    return [_with_faults(row) for row in await database.fetch("captures", {})]
+    rows = await database.fetch("captures", {})
+    sending = defaultdict[str, list[str]](list)
+    for row in rows:
+        if row.successor is None:
+            sending[row.topic].append(row.table)
+    return [_with_faults(row, sending[row.topic]) for row in rows]
 
 
-def _with_faults(row: Row) -> Capture:
+def _with_faults(row: Row, with_its_topic: Sequence[str]) -> Capture:
     faults = rules.faults(
         row.into(CaptureDefinition),
         enabled=row.enabled,
@@ -97,4 +104,7 @@ def _with_faults(row: Row) -> Capture:
         key_is_primary=row.key_is_primary,
         successor=row.successor,
     )
-    return row.into(Capture, subscribers=None, snapshots=None, omitted=None, problems=list(faults))
+    problems = list(faults)
+    if row.successor is None and (others := [each for each in with_its_topic if each != row.table]):
+        problems.append(rules.shared_topic(row.into(CaptureDefinition), others))
+    return row.into(Capture, subscribers=None, snapshots=None, omitted=None, problems=problems)

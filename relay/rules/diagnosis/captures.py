@@ -67,6 +67,15 @@ def faults(
         yield CaptureProblem("key_changed", "fault", sentence)
 
 
+def shared_topic(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
+    """Returns the fault of a table whose topic these `others` have too, as after a schema was copied from a dump."""
+    sentence = (
+        f"{capture.table} has the same topic as {some_of(others, 3)}, so rows with equal keys share an entity key: "
+        "capture all but one of them again with topics of their own, or remove their captures"
+    )
+    return CaptureProblem("topic_shared", "fault", sentence)
+
+
 def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
     """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
     if found.renamed:

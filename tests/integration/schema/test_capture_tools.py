@@ -12,6 +12,8 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.operator.capture.listing import list_captures
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import may_have_findings
 from tests.conftest import MAJOR, OPTIONS, new_sandbox
 from tests.integration.schema.captured import PARTITIONED, Shop, one
 from tests.integration.schema.restored import program, restore
@@ -73,6 +75,18 @@ async def test_a_copy_that_got_the_triggers_reaches_no_subscriber(shop: Shop) ->
     shop.writer.execute("INSERT INTO orders VALUES (1); INSERT INTO shadow VALUES (1)")
     assert [each.destination for each in shop.events()] == [None, "capture-fault"]
     assert "`relay capture remove app.shadow`" in (await problems(shop.dsn))["replaced"]
+
+
+async def test_a_copy_from_an_edited_dump_is_reported_until_it_has_its_own_topic(shop: Shop) -> None:
+    shop.owner.execute(f"{CAPTURE} CREATE TABLE twin (LIKE orders INCLUDING ALL)")
+    for (trigger,) in shop.owner.execute("SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname ~ '^outbox_c'"):
+        renamed = trigger.replace(" ON app.orders ", " ON app.twin ").replace('"app", "orders"', '"app", "twin"')
+        shop.owner.execute(renamed)
+    assert list(await problems(shop.dsn)) == ["topic_shared"]
+    async with Database(shop.dsn, name="test") as database:
+        assert await database.fetch(*may_have_findings(Expected({}, 0))) == [(True,)]
+    shop.owner.execute("SELECT outbox.capture('twin')")
+    assert await problems(shop.dsn) == {}
 
 
 async def test_a_renamed_table_goes_on_with_a_warning_until_it_is_captured_again(shop: Shop) -> None:

@@ -20,7 +20,10 @@ SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.visit v WHERE v.findings <> '{}')
     OR EXISTS (SELECT
                  FROM outbox.captures() c
-                WHERE NOT c.enabled OR c.missing <> '{}' OR NOT c.key_is_primary OR outbox.capture_successor(c.tbl) IS NOT NULL)
+                GROUP BY c.topic
+               HAVING count(*) > 1
+                   OR bool_or(NOT c.enabled OR c.missing <> '{}' OR NOT c.key_is_primary
+                              OR outbox.capture_successor(c.tbl) IS NOT NULL))
     OR EXISTS (SELECT
                  FROM pg_class c
                 WHERE c.oid = 'outbox.job'::regclass
