@@ -103,6 +103,7 @@ def _with_faults(row: Row, with_its_topic: Sequence[str]) -> Capture:
         missing=row.missing,
         key_is_primary=row.key_is_primary,
         successor=row.successor,
+        is_its_partition=bool(row.is_its_partition),
     )
     problems = list(faults)
     if row.successor is None and (others := [each for each in with_its_topic if each != row.table]):

@@ -31,14 +31,21 @@ def subscribers(
 
 
 def faults(
-    capture: CaptureDefinition, *, enabled: bool, missing: Sequence[str], key_is_primary: bool, successor: str | None
+    capture: CaptureDefinition,
+    *,
+    enabled: bool,
+    missing: Sequence[str],
+    key_is_primary: bool,
+    successor: str | None,
+    is_its_partition: bool = False,
 ) -> Iterator[CaptureProblem]:
     """Yields what keeps the table from sending the events that its definition asks for."""
     table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
     if successor is not None:
         # The other faults of a retired table do not matter.
+        changes = "changes in its other partitions" if is_its_partition else "changes"
         sentence = (
-            f"{successor} has taken the place of {table} but not its capture, so changes make no events: run "
+            f"{successor} has taken the place of {table} but not its capture, so {changes} make no events: run "
             f"`relay capture remove {shell_word(table, 'TABLE')}`, capture {successor} with the same options, and run "
             f"`{snapshot_command(successor)}`; if {table} is the right table, capture it again"
         )

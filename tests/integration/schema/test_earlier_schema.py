@@ -56,7 +56,9 @@ async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str
     assert held == [("orders.created",)]
 
 
-@pytest.mark.parametrize("version", [pytest.param(each, marks=pytest.mark.long) for each in (32, 42, 44, 47, 51)] + [50])
+@pytest.mark.parametrize(
+    "version", [pytest.param(each, marks=pytest.mark.long) for each in (32, 42, 44, 47, 51)] + [50]
+)
 async def test_a_dump_of_an_earlier_schema_without_rows_is_upgraded(
     postgres: Postgres, new_database: str, tmp_path: Path, version: int
 ) -> None:
