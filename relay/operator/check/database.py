@@ -101,8 +101,6 @@ async def _connected(
                 yield verdict
             return
         yield Verdict("privileges", "warning", ONE_LOGIN) if roles.one_login else _PRIVILEGED
-        if is_current and (verdict := await _lost_grants(database)):
-            yield verdict
         yield _clocks(await clock.offset_s(database))
         async with database.transaction() as transaction:
             in_rows = await sequence_problems(transaction)
@@ -111,19 +109,20 @@ async def _connected(
             yield _problem(each)
         if not found and not in_rows:
             yield Verdict("tables", "ok", "this user sees every row, triggers fire, and new ids are unique")
-        for verdict in await check_deployment(database, settings, destinations):
+        grants = await _lost_grants(database) if is_current else []
+        for verdict in (*grants, *await check_deployment(database, settings, destinations)):
             yield verdict
 
 
-async def _lost_grants(database: Database) -> Verdict | None:
+async def _lost_grants(database: Database) -> list[Verdict]:
     """Reports what a restore without privileges takes from other users. The owner of the outbox notices none of it."""
     lost = [each for each in await diff_schema(database) if each.is_lost_grant]
     if not lost:
-        return None
+        return []
     cause = f"schema outbox has {counted(len(lost), 'grant')} missing or too wide, as after `pg_restore --no-acl`"
     if any(each.name == _FOR_LASTVAL and each.found is None for each in lost):
-        return Verdict("grants", "fault", f"{cause}, so lastval() fails for writers of a captured table: {_REGRANT}")
-    return Verdict("grants", "warning", f"{cause}, which may lock producers or readers out: {_REGRANT}")
+        return [Verdict("grants", "fault", f"{cause}, so lastval() fails for writers of a captured table: {_REGRANT}")]
+    return [Verdict("grants", "warning", f"{cause}, which may lock producers or readers out: {_REGRANT}")]
 
 
 async def _unprivileged(
