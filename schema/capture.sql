@@ -533,8 +533,9 @@ END
 $$;
 
 -- Returns the table that has taken the place of a captured one, or null: it has the name that the captured table had at
--- the definition, or has since made it one of its partitions. Triggers stay with their table, so a tool that swaps two
--- tables leaves the capture on the retired one. A table that has been renamed to its topic is the new one of such a swap.
+-- the definition, or has since made it one of its partitions under another name. Triggers stay with their table, so a tool
+-- that swaps two tables leaves the capture on the retired one. A table that has been renamed to its topic is the new one
+-- of such a swap.
 CREATE FUNCTION outbox.capture_successor(tbl regclass) RETURNS regclass
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -549,7 +550,8 @@ BEGIN
           WHERE n.nspname = (definition -> 'source' ->> 0)::name AND c.relname = (definition -> 'source' ->> 1)::name
             AND c.relkind IN ('r', 'p', 'f') AND c.oid <> tbl
             AND parse_ident(tbl::text) <> ARRAY[n.nspname::text, definition ->> 'topic']),
-        CASE WHEN definition -> 'partition' = 'false' THEN nullif(pg_partition_root(tbl), tbl) END);
+        CASE WHEN definition -> 'partition' = 'false' AND definition -> 'source' <> to_jsonb(parse_ident(tbl::text))
+             THEN nullif(pg_partition_root(tbl), tbl) END);
 END
 $$;
 

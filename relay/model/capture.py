@@ -48,6 +48,7 @@ class CaptureCautions:
     children: list[str]
     subscribed: bool
     unsorted: str | None
+    parent: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +62,7 @@ class CaptureProblem:
         "replaced",
         "topic_shared",
         "renamed",
+        "attached",
         "replicated",
         "children",
         "large_values",

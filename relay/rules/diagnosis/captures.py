@@ -91,6 +91,12 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
             "be noticed: capture the table again"
         )
         yield CaptureProblem("renamed", "warning", sentence)
+    if found.parent:
+        sentence = (
+            f"{table} has become a partition of {found.parent}, whose other partitions make no events: if they should, "
+            f"remove its capture and capture {found.parent}; otherwise capture {table} again"
+        )
+        yield CaptureProblem("attached", "warning", sentence)
     if found.subscribed:
         enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in ("insert", "update", "delete"))
         sentence = f"logical replication writes {table}, and its changes make no events: ALTER TABLE {table} {enable}"

@@ -120,9 +120,9 @@ def test_a_snapshot_ends_when_its_table_is_swapped(shop: Shop) -> None:
         shop.owner.execute("SELECT outbox.snapshot_step('retired', NULL, 2)")
 
 
-@pytest.mark.parametrize(("parent", "child"), [("orders", "early"), ("all_orders", "orders")])
+@pytest.mark.parametrize(("parent", "child"), [("orders", "early"), ("all_orders", "early")])
 async def test_a_table_that_becomes_a_partition_goes_on_and_is_reported(shop: Shop, parent, child) -> None:
-    shop.owner.execute(CAPTURE + ("" if child == "orders" else f"ALTER TABLE orders RENAME TO {child}"))
+    shop.owner.execute(f"{CAPTURE} ALTER TABLE orders RENAME TO {child}")
     shop.owner.execute(UNDER.format(parent=parent, child=child))
     shop.writer.execute(f"INSERT INTO {parent} VALUES (1), (100)")
     assert shop.lanes() == [("orders.created", "orders:1")]
@@ -130,6 +130,17 @@ async def test_a_table_that_becomes_a_partition_goes_on_and_is_reported(shop: Sh
     assert "changes in its other partitions make no events" in (await problems(shop.dsn))["replaced"]
     follow_hint(shop, f"SELECT outbox.capture('{parent}', topic => 'orders')")
     assert await problems(shop.dsn) == {}
+
+
+async def test_a_partition_that_keeps_its_name_has_only_a_warning_and_can_send_a_snapshot(shop: Shop) -> None:
+    shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE} {UNDER.format(parent='all_orders', child='orders')}")
+    shop.writer.execute("INSERT INTO all_orders VALUES (2), (100)")
+    assert list(await problems(shop.dsn)) == ["attached"]
+    shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
+    shop.owner.execute("SELECT outbox.snapshot_step('orders', NULL, 10)")
+    assert [key for _, key in shop.lanes()] == ["orders:2", "orders:1", "orders:2"]
+    shop.owner.execute(CAPTURE)
+    assert "attached" not in await problems(shop.dsn)
 
 
 async def test_a_partition_that_was_captured_as_one_is_sound(shop: Shop) -> None:

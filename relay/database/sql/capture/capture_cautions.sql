@@ -1,6 +1,7 @@
 -- What the catalog says against each capture, short of a fault.
 --
 --   renamed      the table has another name than at its definition, and no other table has taken its place
+--   parent       the table of which it has become a partition under its own name
 --   children     the tables that inherit from it and make no events
 --   subscribed   logical replication writes the table but not outbox.job, and the triggers do not fire for that
 --   unsorted     no B-tree has the key's order, which the index of WITHOUT OVERLAPS lacks; then the key, as SQL needs it
@@ -9,6 +10,8 @@
 SELECT c.tbl::text AS "table", outbox.capture_size_warning(c.tbl) AS size_warning,
        to_jsonb(parse_ident(c.tbl::text)) <> outbox.capture_definition(c.tbl) -> 'source'
        AND outbox.capture_successor(c.tbl) IS NULL AS renamed,
+       CASE WHEN outbox.capture_definition(c.tbl) -> 'partition' = 'false' AND outbox.capture_successor(c.tbl) IS NULL
+            THEN nullif(pg_partition_root(c.tbl), c.tbl)::text END AS parent,
        ARRAY(WITH RECURSIVE child (id) AS (
                  SELECT i.inhrelid FROM pg_inherits i WHERE i.inhparent = c.tbl
                   UNION
