@@ -14,7 +14,9 @@ ProblemKind = Literal[
     "column_gone",
     "key_changed",
     "replaced",
+    "topic_shared",
     "renamed",
+    "attached",
     "replicated",
     "children",
     "large_values",
@@ -62,6 +64,7 @@ class CaptureCautions:
     children: list[str]
     subscribed: bool
     unsorted: str | None
+    parent: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

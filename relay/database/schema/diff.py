@@ -6,13 +6,15 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
+from relay.database.schema.migration import known_migrations
+from relay.database.schema.objects import Object, objects_at
 
 # catalog.sql has only a hash of their definitions, which is not worth showing.
 _HASHED = frozenset({"function", "view"})
 # Only a database with objects that depend on a replaced function has such a function; see keep_function.sql.
 _FORWARDER = re.compile(r"\boutbox\.\w+_before_\d{4}\(")
 _ONE_LOGIN = ("table", "one_login")
-_OF_CAPTURE = re.compile(r"(^| on )outbox_capture(\.|$)")
+OF_CAPTURE = re.compile(r"(^| on )outbox_capture(\.|$)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +25,17 @@ class Difference:
     name: str
     wanted: str | None
     found: str | None
+
+    @property
+    def is_lost_grant(self) -> bool:
+        """Whether a restore explains it: all or part of a grant is missing, or PUBLIC may call a function."""
+        if self.kind != "grant":
+            return False
+        if self.wanted is None:
+            name = self.name.removeprefix("to PUBLIC on ")
+            version = known_migrations()[-1].version
+            return name.startswith("outbox_capture") or Object("function", name) in objects_at(version)
+        return not set(self.wanted.split(", ")) <= set((self.found or "").split(", "))
 
     @property
     def sentence(self) -> str:
@@ -55,11 +68,11 @@ def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
     if found.pop(_ONE_LOGIN, None):
         wanted = {key: each for key, each in wanted.items() if not key[1].startswith("to outbox_")}
     # The first capture fills its schema, which an administrator may have created before.
-    has_captured = any(kind == "function" and _OF_CAPTURE.search(name) for kind, name in found)
+    has_captured = any(kind == "function" and OF_CAPTURE.search(name) for kind, name in found)
     return [
         Difference(*key, wanted.get(key), found.get(key))
         for key in sorted(wanted.keys() | found.keys())
-        if wanted.get(key) != found.get(key) and (has_captured or not _OF_CAPTURE.search(key[1]))
+        if wanted.get(key) != found.get(key) and (has_captured or not OF_CAPTURE.search(key[1]))
     ]
 
 

@@ -91,6 +91,8 @@ class Facts:
     reported: Mapping[str, Sequence[Finding]]
     #: The jobs of each destination in a complete count; empty without one.
     counted: Mapping[str, Counted]
+    #: How long the jobs of each destination may wait for a visit or a run; `ep.*` stands for the endpoints.
+    visited_every_s: Mapping[str, float] = field(default_factory=dict)
     visited_at: datetime | None = None
     visit_s: float | None = None
     failing_topics: Mapping[str, FailingTopics] = field(default_factory=dict)

@@ -1,6 +1,7 @@
 """Reads a database, and applies the rule of the findings. Only `may_count` costs more with a larger backlog."""
 
 import contextlib
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
@@ -10,12 +11,14 @@ from relay.database.row import Row
 from relay.database.schema.problems import sequence_problems, stopping_problems
 from relay.database.statements import Parameters
 from relay.database.store.rows import as_jsonb
+from relay.model.endpoint import ALL_ENDPOINTS
 from relay.model.finding import Finding, worst_first
 from relay.operator.capture.listing import captures_with_faults
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, FailingTopics, NamedJobs, Registration
 from relay.operator.status.backlog import Count
+from relay.operator.status.sleep import visited_every_s
 from relay.operator.status.snapshot import Status, status_and_count
 from relay.rules.diagnosis.backlog import Counted
 from relay.rules.diagnosis.destination_condition import LastError
@@ -34,9 +37,8 @@ async def examine(database: Database, expected: Expected, *, may_count: bool = F
     destinations = [replace(each, last_error=of_destination.last_error(each, facts)) for each in status.destinations]
     status = replace(status, destinations=destinations)
     found = [*of_outbox.findings(status, facts), *of_destination.findings(status, facts)]
-    # Neither VACUUM nor REINDEX helps before the holder is gone.
-    if status.vacuum_holder is None and (aged := await _aged_table(database)):
-        found.append(aged)
+    if of_vacuum := of_outbox.of_vacuum(status.vacuum_holder, await _aged_table(database)):
+        found.append(of_vacuum)
     return replace(status, findings=worst_first(found))
 
 
@@ -65,17 +67,19 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
         "failing_ids": [each.failing_id for each in counted],
         "death_ids": [each.death_id for each in counted],
     }
-    [outbox], registry, jobs, reported = await database.transact(
+    [outbox], registry, jobs, reported, visits = await database.transact(
         ("finding_outbox", {}),
         ("finding_registry", {}),
         ("finding_jobs", {**named, "cap": status.cap, "running": status.vacuum_holder is None}),
         ("replica_findings", {}),
+        ("last_visit", {}),
     )
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
     wanted = {*expected.topics, *(row.name for row in registry), *(status.asleep.destinations if status.asleep else ())}
+    every_s = visited_every_s(visits)
     return outbox.into(
         Facts,
-        endpoints_due_since=await _endpoints_due_since(database, status),
+        endpoints_due_since=await _endpoints_due_since(database, status, every_s),
         counted=count.counts if count and count.complete else {},
         failing_topics=await _failing_topics(database, status),
         expected=expected,
@@ -86,6 +90,7 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
         },
         captures=await captures_with_faults(database),
         table_problems=await _table_problems(database),
+        visited_every_s=every_s,
         reported={row.replica: received(row.findings) for row in reported},
     )
 
@@ -97,11 +102,11 @@ async def _failing_topics(database: Database, status: Status) -> dict[str, Faili
     return {row.name: row.into(FailingTopics) for row in rows}
 
 
-async def _endpoints_due_since(database: Database, status: Status) -> datetime | None:
+async def _endpoints_due_since(database: Database, status: Status, every_s: Mapping[str, float]) -> datetime | None:
     endpoints = status.endpoints
     if endpoints is None or endpoints.last_5_min is not None or not endpoints.counts.pending:
         return None
-    late_s = of_destination.STUCK_S + (status.asleep.every_s if status.asleep else 0.0)
+    late_s = of_destination.STUCK_S + every_s.get(ALL_ENDPOINTS, status.asleep.every_s if status.asleep else 0.0)
     return next((row.run_at for row in await database.fetch("late_endpoint", {"late_s": late_s})), None)
 
 

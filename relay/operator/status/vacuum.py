@@ -6,7 +6,7 @@ from typing import Literal
 from relay.database.row import Row
 from relay.text.counts import counted
 from relay.text.escaping import printable_sql
-from relay.text.sentences import worded
+from relay.text.sentences import Sentence, worded
 
 # A holder is named when the dead rows make replicas use marks, and otherwise when it has reached one of these ages.
 _HELD_S = 60.0
@@ -64,4 +64,6 @@ def vacuum_holder(row: Row, *, marked: bool) -> VacuumHolder | None:
         return None
     gid, database = printable_sql(row.gid or ""), printable_sql(row.database or "")
     remedy = worded(_REMEDIES[row.kind], name=row.name, gid=gid, database=database)
+    if row.application == "pg_dump":
+        remedy = Sentence("let the backup finish; only if jobs fall too far behind, ", remedy)
     return row.into(VacuumHolder, transactions=row.held_transactions, remedy=remedy)

@@ -38,13 +38,20 @@ def subscribers(
 
 
 def faults(
-    capture: CaptureDefinition, *, enabled: bool, missing: Sequence[str], key_is_primary: bool, successor: str | None
+    capture: CaptureDefinition,
+    *,
+    enabled: bool,
+    missing: Sequence[str],
+    key_is_primary: bool,
+    successor: str | None,
+    is_its_partition: bool = False,
 ) -> Iterator[CaptureProblem]:
     """Yields what keeps the table from sending the events that its definition asks for."""
     table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
     if successor is not None:
         # The other faults of a retired table do not matter.
-        cause = f"{successor} has taken the place of {table} but not its capture, so changes make no events"
+        changes = "changes in its other partitions" if is_its_partition else "changes"
+        cause = f"{successor} has taken the place of {table} but not its capture, so {changes} make no events"
         remedy: str = worded(
             "run `relay capture remove {word}`, capture {successor} with the same options, and run `{snapshot}`; if "
             "{table} is the right table, capture it again",
@@ -78,6 +85,13 @@ def faults(
         yield _problem("key_changed", "fault", cause, "capture the table again")
 
 
+def shared_topic(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
+    """Returns the fault of a table whose topic these `others` have too, as after a schema was copied from a dump."""
+    cause = f"{capture.table} has the same topic as {some_of(others, 3)}, so rows with equal keys share an entity key"
+    remedy = "capture all but one of them again with topics of their own, or remove their captures"
+    return _problem("topic_shared", "fault", cause, remedy)
+
+
 def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
     """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
     if found.renamed:
@@ -86,6 +100,10 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
             "be noticed"
         )
         yield _problem("renamed", "warning", cause, "capture the table again")
+    if parent := found.parent:
+        cause = f"{table} has become a partition of {parent}, whose other partitions make no events"
+        remedy = Sentence(f"if they should, remove its capture and capture {parent}; otherwise capture {table} again")
+        yield _problem("attached", "warning", cause, remedy)
     if found.subscribed:
         enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in ("insert", "update", "delete"))
         cause = f"logical replication writes {table}, and its changes make no events"

@@ -83,7 +83,7 @@ class Endpoints:
             congested=lambda: sender.handshakes.waiting > 0,
             in_crowd=lambda joining: budgets.slots.in_crowd(time.monotonic(), joining),
         )
-        claim = trunk.hold_back(budgets.payloads.counted(claimer.step))
+        claim = trunk.claiming(budgets.payloads.counted(claimer.step))
         scout: Step = self._scout.step
         if policy.proxy is not None:
             claim, scout = self._following_proxy(sender, claim, scout)

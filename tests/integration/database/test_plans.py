@@ -44,6 +44,7 @@ VISIT: Parameters = {
     "name": "r",
     "version": "1",
     "every_s": 300.0,
+    "skipping": list(DESTINATIONS),
     "endpoints": True,
     "sifts": True,
     "tidy_s": 3_600.0,

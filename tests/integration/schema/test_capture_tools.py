@@ -12,6 +12,8 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.operator.capture.listing import list_captures
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import may_have_findings
 from tests.conftest import MAJOR, OPTIONS, new_sandbox
 from tests.integration.schema.captured import PARTITIONED, Shop, one
 from tests.integration.schema.restored import program, restore
@@ -75,6 +77,18 @@ async def test_a_copy_that_got_the_triggers_reaches_no_subscriber(shop: Shop) ->
     assert "`relay capture remove app.shadow`" in (await problems(shop.dsn))["replaced"]
 
 
+async def test_a_copy_from_an_edited_dump_is_reported_until_it_has_its_own_topic(shop: Shop) -> None:
+    shop.owner.execute(f"{CAPTURE} CREATE TABLE twin (LIKE orders INCLUDING ALL)")
+    for (trigger,) in shop.owner.execute("SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname ~ '^outbox_c'"):
+        renamed = trigger.replace(" ON app.orders ", " ON app.twin ").replace('"app", "orders"', '"app", "twin"')
+        shop.owner.execute(renamed)
+    assert list(await problems(shop.dsn)) == ["topic_shared"]
+    async with Database(shop.dsn, name="test") as database:
+        assert await database.fetch(*may_have_findings(Expected({}, 0))) == [(True,)]
+    shop.owner.execute("SELECT outbox.capture('twin')")
+    assert await problems(shop.dsn) == {}
+
+
 async def test_a_renamed_table_goes_on_with_a_warning_until_it_is_captured_again(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} ALTER TABLE orders RENAME TO sales; CREATE VIEW orders AS TABLE sales")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
@@ -106,15 +120,27 @@ def test_a_snapshot_ends_when_its_table_is_swapped(shop: Shop) -> None:
         shop.owner.execute("SELECT outbox.snapshot_step('retired', NULL, 2)")
 
 
-@pytest.mark.parametrize(("parent", "child"), [("orders", "early"), ("all_orders", "orders")])
+@pytest.mark.parametrize(("parent", "child"), [("orders", "early"), ("all_orders", "early")])
 async def test_a_table_that_becomes_a_partition_goes_on_and_is_reported(shop: Shop, parent, child) -> None:
-    shop.owner.execute(CAPTURE + ("" if child == "orders" else f"ALTER TABLE orders RENAME TO {child}"))
+    shop.owner.execute(f"{CAPTURE} ALTER TABLE orders RENAME TO {child}")
     shop.owner.execute(UNDER.format(parent=parent, child=child))
     shop.writer.execute(f"INSERT INTO {parent} VALUES (1), (100)")
     assert shop.lanes() == [("orders.created", "orders:1")]
     assert (await problems(shop.dsn))["replaced"].startswith(f"app.{parent} has taken the place of app.{child}")
+    assert "changes in its other partitions make no events" in (await problems(shop.dsn))["replaced"]
     follow_hint(shop, f"SELECT outbox.capture('{parent}', topic => 'orders')")
     assert await problems(shop.dsn) == {}
+
+
+async def test_a_partition_that_keeps_its_name_has_only_a_warning_and_can_send_a_snapshot(shop: Shop) -> None:
+    shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE} {UNDER.format(parent='all_orders', child='orders')}")
+    shop.writer.execute("INSERT INTO all_orders VALUES (2), (100)")
+    assert list(await problems(shop.dsn)) == ["attached"]
+    shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
+    shop.owner.execute("SELECT outbox.snapshot_step('orders', NULL, 10)")
+    assert [key for _, key in shop.lanes()] == ["orders:2", "orders:1", "orders:2"]
+    shop.owner.execute(CAPTURE)
+    assert "attached" not in await problems(shop.dsn)
 
 
 async def test_a_partition_that_was_captured_as_one_is_sound(shop: Shop) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import signal
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from itertools import pairwise
 from typing import Any
 
@@ -27,6 +27,7 @@ INSERT = (
     " SELECT 't', %s, 'entity-' || n %% nullif(%s, 0), '{}' FROM generate_series(1, %s) n"
 )
 LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600}
+WAITED = "UPDATE outbox.job SET (run_at, created_at) = (SELECT t, t FROM (VALUES (now() - %s::interval)) v (t))"
 AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
 
@@ -333,3 +334,121 @@ async def test_a_replay_that_only_waits_keeps_no_run_and_ends_in_a_later_one(
     await connection.execute("UPDATE outbox.job SET run_at = now()")
     assert (await run(installation, "--time-limit", "45s")).items() >= {"ended": "idle", "delivered": 2}.items()
     assert await rows(connection, "SELECT delivered FROM outbox.replay WHERE ended_at IS NOT NULL") == [(2,)]
+
+
+@pytest.fixture
+async def refuse(connection: Connection) -> AsyncIterator[Callable[[str, str], Awaitable[None]]]:
+    """Makes a change of the job table fail as on a full disk, where this condition holds."""
+    await connection.execute(
+        "CREATE FUNCTION public.full_disk() RETURNS trigger LANGUAGE plpgsql"
+        " AS $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left on device'; END $$"
+    )
+
+    async def at(change: str, condition: str) -> None:
+        await connection.execute(
+            f"CREATE TRIGGER full_disk BEFORE {change} ON outbox.job"
+            f" FOR EACH ROW WHEN ({condition}) EXECUTE FUNCTION public.full_disk()"
+        )
+
+    yield at
+    await connection.execute("DROP FUNCTION public.full_disk CASCADE")
+
+
+@pytest.mark.parametrize(
+    ("loop", "change", "condition"),
+    [
+        ("claim", "UPDATE", "NEW.status = 'running'"),
+        ("retain", "DELETE", "true"),
+        pytest.param("settle", "UPDATE", "NEW.status = 'done'", marks=pytest.mark.long),
+    ],
+)
+async def test_a_run_fails_if_a_loop_could_not_do_its_work(
+    installation: Installation, connection: Connection, receiver: Receiver, refuse, loop, change, condition
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, log={"level": "error"})
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() - interval '1 year'"
+    )
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await refuse(change, condition)
+    for limit in ("2s", "8s"):
+        done = await installation.command("run", "--until-idle", "--time-limit", limit)
+        if f"the loop {loop}" in done.error:
+            break
+    assert done.code == 3
+    assert f"the loop {loop} could not do its work: No space left on device" in done.error
+
+
+async def finding_codes(installation: Installation) -> list[str]:
+    return [each["code"] for each in json.loads((await installation.command("status", "--json")).output)["findings"]]
+
+
+async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do_not_count(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, database={"visit_s": "1m"})
+    await installation.command("sync")
+    await run(installation)
+    await connection.execute("UPDATE outbox.visit SET seen_at = seen_at + interval '1 h'")
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, joined_at, seen_at, destinations)"
+        " VALUES ('killed', '1.6.0', now(), now(), now() + interval '1 h', '{shop}')"
+    )
+    assert await finding_codes(installation) == ["no_replica"]
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await run(installation)
+    assert await finding_codes(installation) == []
+    assert await rows(connection, "SELECT name FROM outbox.replica WHERE name = 'killed'") == []
+
+
+async def test_the_first_run_with_on_dead_skip_frees_a_blocked_entity(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    shop = {"url": receiver.url(), "permanent_statuses": [422]}
+    installation.configure({"shop": shop})
+    receiver.answer = status(422)
+    await connection.execute(INSERT, ("shop", 1, 2))
+    assert (await run(installation))["dead"] == 1
+    receiver.answer = accept
+    installation.configure({"shop": shop | {"on_dead": "skip"}})
+    assert (await run(installation))["delivered"] == 1
+
+
+async def test_a_punctual_run_at_work_has_no_overdue_jobs(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 0.001}}, database={"visit_s": "5m"})
+    await installation.command("sync")
+    await connection.execute(INSERT, ("shop", 0, 50))
+    await connection.execute(WAITED, ("4 min",))
+    await installation.spawn(arguments=("run", "--until-idle"))
+    await until(connection, "SELECT count(*) = 1 FROM outbox.replica")
+    assert await finding_codes(installation) == []
+    await connection.execute(WAITED, ("7 min",))
+    assert await finding_codes(installation) == ["jobs_overdue"]
+
+
+async def test_two_schedules_with_different_destinations_serve_both_until_one_stops(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    hook = {"url": receiver.url(), "rate_per_s": 0.001}
+    for name, every in (("hourly", "1h"), ("often", "1m")):
+        installation.configure({name: hook}, database={"visit_s": every})
+        await installation.command("sync")
+        await run(installation)
+    await connection.execute("UPDATE outbox.destination SET registered_at = now() - interval '1 d'")
+    await connection.execute(INSERT, ("hourly", 0, 1))
+    await connection.execute(WAITED, ("50 min",))
+    assert await finding_codes(installation) == []
+
+    await connection.execute(INSERT, ("often", 0, 50))
+    await installation.spawn(arguments=("run", "--until-idle"))
+    await until(connection, "SELECT count(*) = 1 FROM outbox.replica WHERE destinations = '{often}'")
+    assert await finding_codes(installation) == []
+
+    await connection.execute(
+        "UPDATE outbox.visit SET findings = (SELECT jsonb_object_agg(key, value || '{\"until\": 0}')"
+        " FROM jsonb_each(findings))"
+    )
+    assert await finding_codes(installation) == ["destination_unserved"]
