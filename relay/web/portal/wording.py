@@ -84,7 +84,7 @@ def endpoint_label(endpoint: Endpoint) -> Label:
 
 def allowance(endpoint: Endpoint) -> str | None:
     """Returns how much a full endpoint is sent."""
-    return endpoint.learned and destination_condition.allowance(endpoint.learned)
+    return destination_condition.allowance(endpoint.learned) if endpoint.learned else None
 
 
 def outcome_labels(recent: RecentOutcomes) -> list[Label]:
