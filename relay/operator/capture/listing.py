@@ -39,10 +39,10 @@ def about_faulty_jobs(jobs: int, *, cap: int) -> Advice:
     )
 
 
-async def list_captures(database: Database) -> CaptureList:
+async def list_captures(database: Database, *, payloads: bool = True) -> CaptureList:
     """Returns the captures with their subscribers, snapshots and problems.
 
-    Needs the role outbox_relay or outbox_reader.
+    Needs the role outbox_relay or outbox_reader. Without `payloads`, the problems quote no part of one.
     """
     defined = await defined_captures(database)
     [(faulty_jobs,)] = await database.fetch("capture_faults", {"destination": FAULT_DESTINATION, "cap": FAULTS_COUNTED})
@@ -61,7 +61,9 @@ async def list_captures(database: Database) -> CaptureList:
     def described(capture: Capture) -> Capture:
         by_topic = rules.subscribers(capture, destinations, catalogue)
         own = [each.into(CaptureSnapshot) for each in snapshots if each.topic == capture.topic]
-        omitted = [(each.events, json.loads(each.why)) for each in marked if each.topic == capture.topic]
+        omitted = [
+            (each.events, json.loads(each.why) if payloads else None) for each in marked if each.topic == capture.topic
+        ]
         return replace(
             capture,
             subscribers=sorted({name for names in by_topic.values() for name in names}),

@@ -19,7 +19,7 @@ from relay.model.endpoint import ALL_ENDPOINTS
 from relay.rules.matching.topics import matches
 from relay.text.commands import shell_word
 from relay.text.counts import counted, some_of
-from relay.text.escaping import printable_sql
+from relay.text.escaping import escaped, printable_sql
 from relay.text.sentences import Advice, Sentence, worded
 
 # How the sentence of outbox.capture_size_warning ends.
@@ -106,12 +106,14 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
         yield _problem("unsorted_key", "warning", cause, Sentence(statement))
 
 
-def omitted(table: str, events: int, why: str, *, among: int) -> CaptureProblem:
+def omitted(table: str, events: int, why: str | None, *, among: int) -> CaptureProblem:
     """Returns the warning for events that have a mark in place of their row. `why` is the newest one's reason."""
     cause = (
         f"the row was omitted from {counted(events, 'event')} of {table}, among the newest {among:,} jobs of the last "
-        f"day, most recently because {why}"
+        "day"
     )
+    # Any producer can write this text, even with half of a character, which no page could encode.
+    cause += "" if why is None else f", most recently because {escaped(why)}"
     return _problem("omitted", "warning", cause, f"correct the cause, then run `{snapshot_command(table)}`")
 
 

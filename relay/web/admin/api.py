@@ -221,9 +221,9 @@ class Api(InDatabase):
         """Returns the newest entries of the audit log."""
         return ApiResponse({"operations": await self._service.operations(text(request.query_params, "destination"))})
 
-    async def captures(self, _: Request, __: Role) -> Response:
+    async def captures(self, _: Request, role: Role) -> Response:
         """Returns the captured tables."""
-        return ApiResponse(await self._service.captures())
+        return ApiResponse(await self._service.captures(role))
 
     async def change(self, verb: Verb, _: Request, body: Body) -> Response:
         """Changes many jobs."""

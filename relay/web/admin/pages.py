@@ -190,7 +190,7 @@ class OutboxPages(Pages):
 
     async def captures(self, _: Request, session: Session) -> Response:
         """Shows the captured tables."""
-        listed = await self._service.captures()
+        listed = await self._service.captures(session.role)
         return self._templating.page(
             session, "captures.html", listed=listed, fault_destination=FAULT_DESTINATION, faults_counted=FAULTS_COUNTED
         )

@@ -328,9 +328,9 @@ class AdminService:
         """Returns the newest OPERATIONS entries of the audit log: all, or those of a destination or a job."""
         return await audit_log(self._database, destination=destination, job_id=job_id, limit=OPERATIONS)
 
-    async def captures(self) -> CaptureList:
+    async def captures(self, role: Role | None) -> CaptureList:
         """Returns the captured tables."""
-        listed = await list_captures(self._database)
+        listed = await list_captures(self._database, payloads=self.shows_payloads(role))
         captures = [reworded(each, lambda sentence: on_database(sentence, self.name)) for each in listed.captures]
         return replace(listed, captures=captures)
 

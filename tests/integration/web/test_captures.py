@@ -2,8 +2,9 @@
 
 import pytest
 
+from relay.web.admin.access import Role
 from tests.integration.schema.captured import Shop, shop, shop_dsn
-from tests.integration.web.dashboard import TOKENS, log_in, site_of
+from tests.integration.web.dashboard import TOKENS, log_in, site, site_of
 from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_sleep import ASLEEP
 
@@ -24,9 +25,9 @@ async def test_both_show_a_capture_and_its_problems_without_waking_its_database(
     shop.admin.execute(CAPTURED)
     known, within = Known({name: ASLEEP}), name and f"/databases/{name}"
     async with (
-        site_of({name: shop.dsn}, sleeper=known.sleeper()) as site,
-        site.browser() as viewer,
-        site.program(TOKENS["viewer"]) as program,
+        site_of({name: shop.dsn}, sleeper=known.sleeper()) as found,
+        found.browser() as viewer,
+        found.program(TOKENS["viewer"]) as program,
     ):
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get(f"/admin{within}/captures")).text
@@ -39,3 +40,23 @@ async def test_both_show_a_capture_and_its_problems_without_waking_its_database(
     for shown in ("&lt;b&gt;", "capture-fault has 1 job", "0 rows for search, unfinished", "/destinations/search"):
         assert shown in page
     assert known.woken == []
+
+
+OMITTED = """
+SELECT outbox.capture('orders');
+INSERT INTO outbox.job (topic, payload) VALUES ('orders.created', '{"omitted": true, "omitted_because": "ada\\ud83d"}')
+"""
+
+
+@pytest.mark.parametrize(("role", "shows"), [("viewer", False), ("admin", True)])
+async def test_the_reason_of_an_omitted_row_is_part_of_its_payload(shop: Shop, role: Role, *, shows: bool) -> None:
+    shop.admin.execute(OMITTED)
+    async with (
+        site(shop.dsn, viewer_payloads=False) as found,
+        found.browser() as browser,
+        found.program(TOKENS[role]) as program,
+    ):
+        await log_in(browser, TOKENS[role])
+        for answer in (await browser.get("/admin/captures"), await program.get("/admin/api/v1/captures")):
+            assert "the row was omitted from 1 event" in answer.text
+            assert ("because ada" in answer.text) == shows
