@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from operator import eq
 from typing import NamedTuple
-from urllib.parse import quote, unquote
+from urllib.parse import quote, quote_plus, unquote
 
 from relay.model.delivery import Answer, Result
 from relay.model.destination import Destination
@@ -93,8 +93,10 @@ def _forms(credential: str) -> Iterator[_Form]:
         if data:
             yield _Form(_folded(data))
         data = _unescaped(data)
-    in_json = json.dumps(credential)[1:-1]
-    for text in {credential, in_json, in_json.replace("/", "\\/"), quote(credential, safe="")}:
+    # As a header, a body and a form of the relay have it. The receiver may put that into JSON before it encodes it.
+    sent = {credential, json.dumps(credential, ensure_ascii=False)[1:-1], quote_plus(credential)}
+    in_json = {json.dumps(each, ensure_ascii=is_ascii)[1:-1] for each in sent for is_ascii in (True, False)}
+    for text in {*sent, *in_json, *(each.replace("/", "\\/") for each in in_json), quote(credential, safe="")}:
         yield from (form for form in _encoded(text.encode()) if len(form.text) >= _SHORTEST_ENCODED)
 
 

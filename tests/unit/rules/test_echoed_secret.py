@@ -1,0 +1,28 @@
+"""A secret is withheld in whichever form the request had it, also when the receiver repeats the request in base64."""
+
+import base64
+import json
+from collections.abc import Callable
+from urllib.parse import quote_plus
+
+import pytest
+
+from relay.rules.outcomes.redact import redacted
+
+SECRET = 'a"ü b/c<d-long-enough'
+WRITTEN: dict[str, Callable[[str], str]] = {
+    "body": lambda text: json.dumps(text, ensure_ascii=False)[1:-1],
+    "ascii": lambda text: json.dumps(text)[1:-1],
+    "slashes": lambda text: json.dumps(text, ensure_ascii=False)[1:-1].replace("/", "\\/"),
+    "form": quote_plus,
+    "body in JSON": lambda text: json.dumps(json.dumps(text, ensure_ascii=False)[1:-1])[1:-1],
+}
+
+
+@pytest.mark.parametrize("encode", [base64.b64encode, base64.b16encode])
+@pytest.mark.parametrize("before", ["", "k", "k="])
+@pytest.mark.parametrize("form", WRITTEN)
+def test_an_encoded_echo_is_withheld(form: str, before: str, encode: Callable[[bytes], bytes]) -> None:
+    echo = encode((before + WRITTEN[form](SECRET)).encode())
+    kept = redacted(echo, [SECRET]).replace(b"[withheld]", b"")
+    assert len(kept) <= 2 * len(before) + 2  # at most what stood before it, and the padding
