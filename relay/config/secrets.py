@@ -1,5 +1,6 @@
 """Secrets, which the configuration refers to as `{env: NAME}` or `{file: PATH}`."""
 
+import functools
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -71,9 +72,11 @@ class References:
     """Replaces references in the configuration by secrets, and records the variables and files that it read."""
 
     def __init__(self, environ: Mapping[str, str]) -> None:
-        self.environ = environ
         self.variables: set[str] = set()
         self.files: dict[str, str] = {}
+        # Aliases can repeat a reference thousands of times.
+        self._from_file = functools.cache(from_file)
+        self._from_variable = functools.cache(lambda name: from_variable(name, environ))
 
     def resolve(self, value: Any, path: KeyPath = ()) -> Any:
         """Return `value` with a `Secret` for each reference; one that cannot be read has a fault."""
@@ -85,9 +88,9 @@ class References:
             match value:
                 case {"env": str(name)}:
                     self.variables.add(name)
-                    return from_variable(name, self.environ)
+                    return self._from_variable(name)
                 case {"file": str(name)}:
-                    secret = from_file(name)
+                    secret = self._from_file(name)
                     self.files.setdefault(name, secret.get_secret_value())
                     return secret
         return {key: self.resolve(item, (*path, key)) for key, item in value.items()}

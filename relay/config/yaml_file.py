@@ -16,6 +16,8 @@ from relay.text.encoding import BOM, encoding_of
 MAX_BYTES = 1 << 20
 MAX_NODES = 200_000
 MAX_DEPTH = 20
+#: Of all keys and values, with those that aliases repeat.
+MAX_CHARACTERS = 16 << 20
 # The tags that a mapping and a list may have.
 _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # The colon between a key and its value, with the spaces and comments before it.
@@ -82,6 +84,7 @@ class _Reader:
         self._is_yaml_1_1 = is_yaml_1_1
         self._is_filter = is_filter
         self._nodes = 0
+        self._characters = 0
         # The nodes read so far, and those around the current one.
         self._read: set[int] = set()
         self._around: list[int] = []
@@ -99,6 +102,7 @@ class _Reader:
                         self.problems.append(KeyProblem((*path, "<<"), "merges a value that is not a mapping"))
         seen: dict[str, int] = {}
         for key, value in node.value:
+            self._count_text(key)
             self._require_colon(key, value, path)
             name = "<<" if _merges(key) else self._name(key, path)
             at: KeyPath = (*path, name)
@@ -123,6 +127,7 @@ class _Reader:
             for index, item in enumerate(node.value):
                 self.lines[*path, index] = _line(item)
             return [self._plain(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
+        self._count_text(node)
         try:
             value = scalar_value(cast("ScalarNode", node), is_yaml_1_1=self._is_yaml_1_1)
             # A filter with another number than its author wrote would discard the jobs that it is meant to pass,
@@ -174,6 +179,12 @@ class _Reader:
             is_alias = id(node) in self._read
             raise NotYamlError(line, f"aliases (*…) expand to {limits}; write out the values" if is_alias else limits)
         self._read.add(id(node))
+
+    def _count_text(self, node: Node) -> None:
+        self._characters += len(node.value) if isinstance(node, ScalarNode) else 0
+        if self._characters > MAX_CHARACTERS:
+            most = f"{MAX_CHARACTERS >> 20} MiB"
+            raise NotYamlError(_line(node), f"aliases (*…) expand to more than {most} of text; repeat less of it")
 
 
 def _line(node: Node) -> int:

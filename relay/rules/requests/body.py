@@ -13,13 +13,10 @@ from relay.model.body import Body, BodyField, BodySecret
 from relay.model.delivery import Job
 from relay.model.destination import RequestForm
 from relay.model.filter import Path
-from relay.rules.requests.body_syntax import WITHHELD
+from relay.rules.requests.body_syntax import LARGEST_BODY, WITHHELD
 from relay.rules.requests.headers import suffixed_key
 from relay.rules.requests.method_and_path import MISSING, path_values
 from relay.text.json_spans import Span, find_spans
-
-#: The largest payload fits as `{payload_text}`, although its escapes can double it.
-LARGEST_BODY = 4 << 20
 
 # A job's own headers that would describe other bytes than are sent.
 _ABOUT_THE_PAYLOAD = frozenset({"content-encoding", "content-md5", "content-digest", "repr-digest", "digest"})

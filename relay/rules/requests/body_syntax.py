@@ -32,6 +32,8 @@ NAMES = (
     "payload_text",
 )
 MOST_FIELDS = 200
+#: The largest payload fits as `{payload_text}`, although its escapes can double it.
+LARGEST_BODY = 4 << 20
 #: What people see in place of a secret.
 WITHHELD = "[withheld]"
 
@@ -58,14 +60,12 @@ class BodyError(ValueError):
 def parse_body(written: object) -> Body:
     """Returns the body. A value of `written` may be a BodySecret. Raises BodyError."""
     parts: list[bytes | BodyField | BodySecret] = []
-    for _, group in groupby(_parts(written, ()), key=type):
+    for _, group in groupby(_bounded(_parts(written, ())), key=type):
         run = list(group)
         if texts := [each for each in run if isinstance(each, str)]:
             parts.append("".join(texts).encode())
         parts += [each for each in run if not isinstance(each, str)]
     fields = [each for each in parts if isinstance(each, BodyField)]
-    if len(fields) > MOST_FIELDS:
-        raise BodyError((), f"more than {MOST_FIELDS} fields; one path can insert a whole object")
     paths: PathTree = {}
     for each in fields:
         level = paths
@@ -93,6 +93,21 @@ def payload_fields(body: Body) -> list[str]:
     """Returns the names of a body's fields that read the payload."""
     names = (each.name for each in body.parts if isinstance(each, BodyField))
     return [name for name in names if name.startswith(("$", "payload_"))]
+
+
+def _bounded(parts: Iterator[_Part]) -> Iterator[_Part]:
+    """Yields the parts, and raises BodyError as soon as they are too many for any job."""
+    fields = size = 0
+    for part in parts:
+        if isinstance(part, BodyField):
+            fields += 1
+        else:
+            size += len((part if isinstance(part, str) else _encode(part.text)).encode())
+        if fields > MOST_FIELDS:
+            raise BodyError((), f"more than {MOST_FIELDS} fields; one path can insert a whole object")
+        if size > LARGEST_BODY:
+            raise BodyError((), f"exceeds {LARGEST_BODY >> 20} MiB without any job's values; make it smaller")
+        yield part
 
 
 def _parts(written: object, place: Place) -> Iterator[_Part]:

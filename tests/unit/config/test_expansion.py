@@ -1,0 +1,46 @@
+"""What aliases can make of a small file is bounded."""
+
+import tracemalloc
+from pathlib import Path
+
+import pytest
+
+from tests.unit.config.conftest import Load, Refused
+from tests.unit.config.test_body import entry
+
+
+def repeated(value: str, levels: int) -> str:
+    """A body in which aliases repeat the value ten times at each level."""
+    aliases = (f"  a{n + 1}: &a{n + 1} [{', '.join([f'*a{n}'] * 10)}]" for n in range(levels))
+    return entry("body:", f"  a0: &a0 {value}", *aliases)
+
+
+@pytest.mark.parametrize(
+    ("value", "levels", "sentence"),
+    [
+        ("x" * 1_500, 5, "aliases (*…) expand to more than 16 MiB of text"),
+        (f"{{{'k' * 1_000}: 1}}", 5, "aliases (*…) expand to more than 16 MiB of text"),
+        ("x" * 500, 4, "exceeds 4 MiB without any job's values"),
+        ("{env: LONG}", 3, "exceeds 4 MiB without any job's values"),
+        (f'"{"{topic}" * 200}"', 4, "more than 200 fields"),
+    ],
+    ids=["text", "keys", "constant", "secrets", "fields"],
+)
+def test_a_body_that_no_job_could_send_is_refused_in_little_memory(
+    refused: Refused, value: str, levels: int, sentence: str
+) -> None:
+    tracemalloc.start()
+    try:
+        [line] = refused(repeated(value, levels), LONG="s" * 60_000)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert sentence in line
+    assert peak < 30e6
+
+
+def test_a_file_that_aliases_name_many_times_is_held_once(loaded: Load, tmp_path: Path) -> None:
+    (tmp_path / "key").write_text("secret")
+    body = loaded(repeated(f"{{file: {tmp_path}/key}}", 2)).destinations["chat"].requests["a.*"].body
+    assert body is not None
+    assert (len(body.secrets), len({id(secret) for _, secret in body.secrets})) == (111, 1)
