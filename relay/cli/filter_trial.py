@@ -9,7 +9,7 @@ from relay.cli.bulk import announce_range
 from relay.cli.databases import work_on_all
 from relay.cli.options import all_of, destination_argument, json_option, since_option, topic_option
 from relay.cli.runner import async_command, load_settings, open_database
-from relay.cli.voice import say
+from relay.cli.voice import remark, say
 from relay.config import Settings
 from relay.config.filter_text import read_filter
 from relay.operator.destinations.registry import Destinations
@@ -48,7 +48,7 @@ async def filter_trial(
     """
     settings = load_settings(context)
     own = settings.destinations.get(destination)
-    payload_filter = read_filter("--filter", written) if written is not None else own.filter if own else None
+    payload_filter = read_filter("--filter", written, remark) if written is not None else own.filter if own else None
 
     async def work(chosen: Settings) -> None:
         async with open_database(chosen) as database:

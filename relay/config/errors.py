@@ -86,9 +86,10 @@ class Origin:
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
         """Return an error with one line for each problem; a problem with an inherited key appears once."""
-        return ConfigError("\n".join(dict.fromkeys(map(self._line, problems))))
+        return ConfigError("\n".join(dict.fromkeys(map(self.line, problems))))
 
-    def _line(self, problem: KeyProblem) -> str:
+    def line(self, problem: KeyProblem) -> str:
+        """Return the problem with its place and its key."""
         path = self.written(problem.path)
         text = problem.text.replace("{other}", dotted(self.written(problem.other)))
         line = f"{self._place(path)}: {dotted(path)}: {text}" if path else f"{self._place(path)}: {text}"

@@ -2,12 +2,14 @@
 
 import re
 from collections.abc import Container
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from relay.config.errors import KeyPath, KeyProblem, Origin, is_in_body
+from relay.config.yaml_doubts import doubt
 from relay.config.yaml_parser import NotYamlError, line_at, parse
 from relay.config.yaml_scalars import TAG_PREFIX, require_as_written, scalar_value
 from relay.errors import ConfigError
@@ -18,6 +20,7 @@ MAX_NODES = 200_000
 MAX_DEPTH = 20
 #: Of all keys and values, with those that aliases repeat.
 MAX_CHARACTERS = 16 << 20
+_MOST_DOUBTS = 100
 # The tags that a mapping and a list may have.
 _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # The colon between a key and its value, with the spaces and comments before it.
@@ -70,15 +73,16 @@ def parse_mapping(
     origin = Origin(file, reader.lines)
     if reader.problems:
         raise origin.error(reader.problems)
-    return content, origin
+    return content, replace(origin, warnings=tuple(map(origin.line, reader.doubts)))
 
 
 class _Reader:
-    """Converts nodes to plain values in one pass that follows aliases, and collects `lines` and `problems`."""
+    """Converts nodes to plain values in one pass that follows aliases; collects `lines`, `problems` and `doubts`."""
 
     def __init__(self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool, is_filter: bool) -> None:
         self.lines: dict[KeyPath, int] = {}
         self.problems: list[KeyProblem] = []
+        self.doubts: list[KeyProblem] = []
         self._text = text
         self._known_keys = known_keys
         self._is_yaml_1_1 = is_yaml_1_1
@@ -121,6 +125,7 @@ class _Reader:
         if isinstance(node, MappingNode):
             self._check_tag(node, _MAP_TAGS, path)
             return self.mapping(node, path, depth)
+        is_repeated = id(node) in self._read
         self._count(node, depth)
         if isinstance(node, SequenceNode):
             self._check_tag(node, _SEQ_TAGS, path)
@@ -137,6 +142,9 @@ class _Reader:
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
+        if not is_repeated and len(self.doubts) < _MOST_DOUBTS:
+            found = doubt(cast("ScalarNode", node), value, path, self._text, is_filter=self._is_filter)
+            self.doubts += [KeyProblem(path, found)] if found else []
         return value
 
     def _name(self, key: Node, path: KeyPath) -> str:

@@ -50,7 +50,7 @@ def test_a_filter_refuses_a_number_that_would_not_equal_the_same_characters_in_a
     assert line.startswith("relay.yaml:5: destinations.shop.filter.in[1]: ")
     assert sentence in line
     with pytest.raises(ConfigError, match=sentence):
-        read_filter("--filter", written)
+        read_filter("--filter", written, print)
 
 
 @pytest.mark.parametrize("number", ["0", "-0.5", "19.90", "1e3", "0.30000000000000004", "9" * 30, '"01234"'])

@@ -1,0 +1,57 @@
+"""Finds values without quotes that YAML probably reads otherwise than their writer meant.
+
+They are valid, so each gets only a warning. No warning quotes a value, since it may be a secret.
+"""
+
+import re
+
+from yaml import ScalarNode
+
+from relay.config.errors import KeyPath, is_in_body
+from relay.config.yaml_scalars import Value
+
+# People put a space after the # of a comment, and write no field into one.
+_CUT_OFF = re.compile(r" #(?:[^\s#]|[^\r\n]*\{\$)")
+_ANCHOR = re.compile(r"&([^\s,\[\]{}]+)")
+_BARE_TAG = re.compile(r"!\s")
+# A telephone number, a hash with one letter e, a hexadecimal address, and a time of day in YAML 1.1.
+_NO_QUANTITY = re.compile(r"\+[0-9]+|[0-9]{3,}[eE][0-9]+|0x[0-9a-fA-F]{17,}|[0-9]+(:[0-9]+)+")
+_LOST_ZERO = re.compile(r"[0-9]+\.[0-9]+0")
+_SWITCHES = frozenset({"yes", "no", "on", "off"})
+# The settings that take any text, beside those that take any JSON.
+_FREE_TEXT = frozenset({"headers", "parameters", "description", "name", "prefix", "content", "username", "query"})
+
+
+def doubt(node: ScalarNode, value: Value, path: KeyPath, text: str, *, is_filter: bool) -> str | None:
+    """Return a sentence about the scalar at `path` of the document `text`, or None if it is probably meant so."""
+    if node.style or node.tag:
+        return None
+    start, end = node.start_mark.index, node.end_mark.index
+    is_json = is_filter or _takes_json(path)
+    is_free = is_json or not _FREE_TEXT.isdisjoint(path[1:])
+    if _CUT_OFF.match(text, end) and (not node.value or (is_free and isinstance(value, str))):
+        what = "ends at the #" if node.value else "is empty"
+        return (
+            f"{what}, since YAML reads # as the start of a comment; put the value in quotes, or a comment on a line of "
+            "its own"
+        )
+    if is_free and (anchor := _ANCHOR.match(text, start, end)) and f"*{anchor[1]}" not in text:
+        return "loses its first word, since YAML reads & as the start of an anchor; put the value in quotes"
+    if _BARE_TAG.match(text, start, end):
+        return "loses its !, which YAML reads as a tag; put the value in quotes"
+    return _of_type(str(node.value), value, path) if is_json else None
+
+
+def _takes_json(path: KeyPath) -> bool:
+    is_filter = path[:3:2] == ("destinations", "filter")
+    return is_filter or is_in_body(path) or (path[:2], path[3:4]) == (("endpoints", "topics"), ("example",))
+
+
+def _of_type(written: str, value: Value, path: KeyPath) -> str | None:
+    if isinstance(value, str):
+        is_switch = value in _SWITCHES
+        return "is text, not true or false; write one of these, or put the text in quotes" if is_switch else None
+    is_version = "version" in str(path[-1]).lower() and _LOST_ZERO.fullmatch(written)
+    if is_version or _NO_QUANTITY.fullmatch(written):
+        return "is read as a number, which is written otherwise; put it in quotes if it is text"
+    return None
