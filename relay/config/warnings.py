@@ -22,6 +22,10 @@ from relay.text.counts import counted
 from relay.text.escaping import escaped
 
 _SHOWN = 3
+# A type that JSON in UTF-8 can have.
+_FITS_JSON = re.compile(
+    r'(?:[^;]*json[^;]*|application/octet-stream *)(?:; *(?!charset=(?!"?utf-?8\b))[^; ][^;]*)*;? *', re.IGNORECASE
+)
 
 
 def warnings(settings: Settings) -> list[str]:
@@ -36,6 +40,7 @@ def warnings(settings: Settings) -> list[str]:
         *_skipped(settings),
         *_impossible_topics(settings),
         *_doubtful_requests(settings),
+        *_mislabelled_bodies(settings),
         *_short_lease(settings),
         *_no_server(settings),
         *overlaps(settings.destinations),
@@ -92,6 +97,19 @@ def _doubtful_requests(settings: Settings) -> Iterator[str]:
                     f"{key}.path has no {DATABASE_FIELD}, so jobs of two databases can overwrite or delete the same "
                     "document, in any order; add it, unless their keys always differ"
                 )
+
+
+def _mislabelled_bodies(settings: Settings) -> Iterator[str]:
+    for name, each in settings.destinations.items():
+        with_body = {topic: request for topic, request in each.requests.items() if request.body}
+        for topic, request in with_body.items():
+            if request.content_type and not _FITS_JSON.fullmatch(request.content_type):
+                yield escaped(
+                    f"destinations.{name}.requests.{topic}.content_type is {request.content_type}, but body is always "
+                    "JSON in UTF-8: remove content_type, or remove body and have the producer insert the bytes to send"
+                )
+        if with_body and "content-encoding" in map(str.lower, each.headers):
+            yield f"destinations.{name}.headers has Content-Encoding, but a body of requests is never encoded: remove it"
 
 
 def _skipped(settings: Settings) -> Iterator[str]:
