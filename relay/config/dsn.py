@@ -15,6 +15,10 @@ from relay.config.secrets import Secret
 from relay.errors import ConfigError
 
 _URI = re.compile(r"postgres(?:ql)?://")
+# SQLAlchemy names its driver in the scheme.
+_DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
+_ANY_SCHEME = re.compile(r"\W*[A-Za-z][\w+:-]*://")
+_UNKNOWN = re.compile(r'(?:invalid URI query parameter:|invalid connection option) "([A-Za-z_]{1,40})"\s*')
 # For libpq, the first "@" ends the user and password, unless a "/" comes before it.
 _URI_PARTS = re.compile(_URI.pattern + r"(?:(?P<user>[^@/]*)@)?(?P<hosts>[^/?]*)(?P<path>[^?]*)")
 _HOST = re.compile(r" *[\w.-]*|[0-9A-Fa-f:.]+(%[\w.-]+)?|[/@].*")  # a name, an IPv6 address, a socket
@@ -31,10 +35,25 @@ _ADVICE = (
 def dsn_fault(text: str) -> str | None:
     """Return what to do about a connection string that libpq cannot read or would misread, or None.
 
-    libpq's own messages are not used, since they may quote a part of the password.
+    libpq's own messages are not shown, since they may quote a part of the password.
     """
+    text = without_driver(text)
     parts = parameters(text)
-    return _ADVICE if parts is None or _cut_short(text) or not _plausible(parts) else None
+    if parts is not None:
+        return _ADVICE if _cut_short(text) or not _plausible(parts) else None
+    if _ANY_SCHEME.match(text) and not _URI.match(text):
+        return "a URL must begin with postgresql://, without quotes, spaces or a prefix such as jdbc:"
+    if name := _unknown_parameter(text):
+        return (
+            f"has the parameter {name}, which libpq does not know; if your application needs it, give the relay a "
+            "connection string of its own without it"
+        )
+    return _ADVICE
+
+
+def without_driver(text: str) -> str:
+    """Return the connection string with postgresql:// for a scheme such as postgresql+psycopg://."""
+    return _DRIVER.sub(r"\1", text)
 
 
 def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str], key: str) -> str:
@@ -49,6 +68,7 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
         if now and now.fault:
             raise ConfigError(f"database: {now.fault}")
         texts.append(now.get_secret_value() if now else "")
+    texts[0] = without_driver(texts[0])
     if fault := dsn_fault(texts[0]):
         raise ConfigError(f"{key}: {fault}")
     replaced = dict(address)
@@ -88,9 +108,25 @@ def has_password(text: str) -> bool:
 def parameters(text: str) -> Mapping[str, Any] | None:
     """Return the parameters as libpq reads them, or None if it cannot."""
     try:
-        return None if "\0" in text else conninfo_to_dict(text)
+        return None if "\0" in text else conninfo_to_dict(without_driver(text))
     except psycopg.ProgrammingError:
         return None
+
+
+def _unknown_parameter(text: str) -> str | None:
+    """Return the name of the first parameter that libpq refuses, unless it may be a part of a password."""
+    try:
+        conninfo_to_dict(text)
+    except psycopg.ProgrammingError as error:
+        found = _UNKNOWN.fullmatch(str(error))
+    else:
+        return None
+    if _URI.match(text):
+        # An "@" after the "?" may be the real end of a password.
+        text = "" if "@" in (query := text.partition("?")[2]) else f"&{query}"
+    place = re.search(rf"[&\s]{found[1]}\s*=", text) if found else None
+    follows_secret = place is not None and any(key in text[: place.start()] for key in _SECRETS)
+    return found[1] if found and place and not follows_secret else None
 
 
 def _cut_short(text: str) -> bool:

@@ -50,7 +50,8 @@ class DatabaseSection(Section):
     dsn: Dsn | None = None
     """Connection string for libpq. A password is accepted only by reference or from the environment. Percent-encode
     (`%XX`) each character of the password that is not a letter or digit, or leave the password out and set
-    `password`. A file is read again for each new connection. Required, unless `databases` is set."""
+    `password`. A file is read again for each new connection. The driver in SQLAlchemy's `postgresql+psycopg://` is
+    ignored. Required, unless `databases` is set."""
     password: Reference | None = None
     """Password for `dsn` and `listen_dsn`, not encoded. A file is read again for each new connection, so a rotated
     password needs no restart."""

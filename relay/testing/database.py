@@ -1,7 +1,6 @@
 """What the plugin does in the application's database, which tests truncate and test processes share."""
 
 import contextlib
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from importlib.resources import files
 from typing import Any, NamedTuple
@@ -10,12 +9,11 @@ import psycopg
 from psycopg import errors
 from psycopg.types.json import Jsonb
 
-from relay.config.dsn import dsn_fault
+from relay.config.dsn import dsn_fault, without_driver
 from relay.errors import RelayError
 from relay.rules.matching.topics import patterns_of
 
 _SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
-_DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
 #: The databases in which this process has its turn.
 _TURNS: set[str] = set()
 
@@ -47,7 +45,7 @@ def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
 
 def libpq_dsn(dsn: str) -> str:
     """Returns the DSN without the driver that SQLAlchemy's URLs name. Raises RelayError if libpq cannot read it."""
-    plain = _DRIVER.sub(r"\1", dsn)
+    plain = without_driver(dsn)
     if fault := dsn_fault(plain):
         raise RelayError(f"outbox_dsn: {fault}")
     return plain

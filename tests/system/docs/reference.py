@@ -36,7 +36,7 @@ start at the working directory. Secrets are never printed.
 As YAML 1.2 specifies, dates and words such as `yes` and `no` are text. In a file that begins with `%YAML 1.1`, numbers
 follow that version: `010` is 8, and `1:30` is 90. Anchors, aliases and merge keys are supported; an alias stands for
 the latest anchor of its name. Tags of other programs are errors. Text that begins with `*`, `&`, `!`, `%` or `@` must
-be in quotes.
+be in quotes. With what aliases repeat, a file may have 200,000 values and 16 MiB of text.
 
 Unknown keys, duplicate keys and unknown `RELAY_` variables are errors, except variables that the file refers to and
 those that Kubernetes sets for a Service.

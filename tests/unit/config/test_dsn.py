@@ -43,9 +43,6 @@ UNREADABLE = [
     "postgresql://relay:x@hunter2,%2C!/app",
     "postgresql://relay:x@hun%20ter2/app",
     "postgres//relay:hunter2@h/app",
-    "Postgresql://relay:hunter2@h/app",
-    " postgresql://relay:hunter2@h/app",
-    "mysql://relay:hunter2@h/app",
     "host=h password=hunter2 ss",
     "host=h password=x hunter2=ss",
     "host=h password='hunter2",
@@ -110,3 +107,35 @@ def test_no_part_of_a_password_is_read_as_a_host(form: str, password: str) -> No
         return
     read = conninfo_to_dict(dsn)
     assert (read["host"], read["port"]) == ("h.example", "5432")
+
+
+@pytest.mark.parametrize("scheme", ["postgresql+psycopg", "postgresql+asyncpg", "postgres+pg8000"])
+def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
+    settings = loaded("", RELAY_DATABASE_DSN=f"{scheme}://relay:hunter2@h/app")
+    parts = conninfo_to_dict(settings.database.current_dsn())
+    assert parts == {"user": "relay", "password": "hunter2", "host": "h", "dbname": "app"}
+
+
+@pytest.mark.parametrize(
+    ("dsn", "sentence"),
+    [
+        ("postgresql://relay:hunter2@h/app?schema=public", "has the parameter schema, which libpq does not know"),
+        ("postgresql+asyncpg://relay:hunter2@h/app?sslmode=require&pgbouncer=true", "has the parameter pgbouncer,"),
+        ("host=h pool=5 password=hunter2", "has the parameter pool,"),
+        ("jdbc:postgresql://h/app?password=hunter2", "must begin with postgresql://"),
+        ('"postgresql://relay:hunter2@h/app"', "must begin with postgresql://"),
+        ("Postgresql://relay:hunter2@h/app", "must begin with postgresql://"),
+        (" postgresql://relay:hunter2@h/app", "must begin with postgresql://"),
+        ("mysql://relay:hunter2@h/app", "must begin with postgresql://"),
+        # Here the unknown name may be a part of the password.
+        ("postgresql://h/app?password=a&hunter2=b", "percent-encode"),
+        ("postgresql://relay:a@b?hunter2=c@h/app", "percent-encode"),
+        ("host=h password=a hunter2=b", "percent-encode"),
+        ("hunter2=", "percent-encode"),
+        ("postgresql+psycopg://relay:hunter2@ss@h/app", "percent-encode"),
+    ],
+)
+def test_the_advice_names_the_real_cause(refused: Refused, dsn: str, sentence: str) -> None:
+    [line] = refused("", RELAY_DATABASE_DSN=dsn)
+    assert sentence in line
+    assert "hunter2" not in line
