@@ -8,6 +8,7 @@ import click
 
 from relay.cli import output
 from relay.cli.databases import one_database, work_on_all
+from relay.cli.groups import Verbs
 from relay.cli.lists import Found, print_list
 from relay.cli.options import all_of, destination_option, json_option, not_blank
 from relay.cli.runner import async_command, load_settings, stop_on_signal
@@ -51,7 +52,7 @@ class _Aborted:
     aborted: bool
 
 
-@click.group(invoke_without_command=True)
+@click.group(cls=Verbs, invoke_without_command=True)
 @json_option
 @click.pass_context
 def capture(context: click.Context, /, *, as_json: bool) -> None:

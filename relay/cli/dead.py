@@ -9,6 +9,7 @@ import click
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
 from relay.cli.databases import one_database
+from relay.cli.groups import Verbs
 from relay.cli.job_output import dead_letter_text, dead_letters_text
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
@@ -39,7 +40,7 @@ _CHANGE_OPTIONS = (
 )
 
 
-@click.group()
+@click.group(cls=Verbs)
 def dead() -> None:
     """List, show, redrive and discard dead letters."""
 

@@ -9,6 +9,7 @@ import click
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
 from relay.cli.databases import one_database
+from relay.cli.groups import Verbs
 from relay.cli.job_output import addressed_job, job_text, jobs_text
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
@@ -38,7 +39,7 @@ from relay.operator.jobs.single import REACH, Jobs, with_request
 from relay.text.counts import counted
 
 
-@click.group()
+@click.group(cls=Verbs)
 def job() -> None:
     """List and show jobs; cancel, retry or erase one job or many."""
 

@@ -7,6 +7,7 @@ import click
 from relay.cli import output
 from relay.cli.bulk import announce_range
 from relay.cli.databases import one_database
+from relay.cli.groups import Verbs
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     all_of,
@@ -29,7 +30,7 @@ from relay.text.counts import counted
 _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))
 
 
-@click.group(invoke_without_command=True)
+@click.group(cls=Verbs, invoke_without_command=True)
 @all_of(*filter_options("Delivered"))
 @click.option("--limit", type=click.IntRange(min=1), help="Select at most this many jobs, the oldest deliveries first.")
 @click.option(

@@ -3,9 +3,10 @@
 import click
 
 from relay.cli.endpoint import deliveries, keys, manage
+from relay.cli.groups import Verbs
 
 
-@click.group()
+@click.group(cls=Verbs)
 def endpoint() -> None:
     """Manage the webhooks that tenants own. The configuration needs the section endpoints."""
 

@@ -17,7 +17,7 @@ have locked its row.
 
 from collections.abc import Sequence
 
-from relay.rules.operations.report import Report
+from relay.rules.operations.report import Report, instead
 from relay.rules.operations.summary import JobSummary
 
 # The reasons of discarded jobs that no destination could get.
@@ -44,7 +44,7 @@ def accepted(
 
     def refusal(job: JobSummary) -> str:
         nowhere = _NOWHERE.get(job.discard_reason or "") if redrives else None
-        return f"job {job.id} {nowhere or f'is {job.status}, {wanted}'}"
+        return f"job {job.id} {nowhere or f'is {job.status}, {wanted}{instead(report, job)}'}"
 
     report.reasons += [refusal(job) for job in jobs if not fits(job)]
     known = [job for job in jobs if fits(job)]

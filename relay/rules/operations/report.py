@@ -50,8 +50,22 @@ def fitting(
     """Returns the jobs that fit. Each other one is counted as refused, with a reason that ends in `otherwise`."""
     refused = [job for job in jobs if not fits(job)]
     report.refused += len(refused)
-    report.reasons += [f"job {job.id} is {job.status}, and {otherwise}" for job in refused]
+    report.reasons += [f"job {job.id} is {job.status}, and {otherwise}{instead(report, job)}" for job in refused]
     return [job for job in jobs if fits(job)]
+
+
+def instead(report: Report, job: JobSummary) -> str:
+    """Returns the end of a refusal: the command that does for this job what `report.verb` was meant to, if any."""
+    if report.verb in {"retry", "redrive"}:
+        if job.status in {"dead", "done"}:
+            return f"; `relay dead redrive {job.id}` sends it again"
+        if job.retry_at is not None:
+            return f"; `relay job retry {job.id}` makes it due now"
+    elif report.verb == "cancel" and job.status == "dead":
+        return f"; `relay dead discard {job.id}` gives it up"
+    elif report.verb == "discard" and job.status in {"pending", "blocked", "unrouted"}:
+        return f"; `relay job cancel {job.id}` gives it up"
+    return ""
 
 
 def explain(report: Report) -> None:

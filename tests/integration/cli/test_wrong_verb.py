@@ -1,0 +1,44 @@
+"""A verb that does not fit a job names the command that does, and that command works."""
+
+import re
+import shlex
+
+import pytest
+
+from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay
+
+RETRYING = {"claims": "1", "attempts": "1", "run_at": "now() + interval '1 h'"}
+
+
+@pytest.mark.parametrize(
+    ("typed", "state", "meant"),
+    [
+        ("job retry", {**DEAD, "holds_lane": "false"}, "dead redrive"),
+        ("job retry", DONE, "dead redrive"),
+        ("dead redrive", RETRYING, "job retry"),
+        ("dead discard", RETRYING, "job cancel"),
+    ],
+)
+async def test_a_refusal_names_the_command_that_works(
+    relay: Relay, insert: Insert, typed: str, state: dict[str, str], meant: str
+) -> None:
+    job = await insert(**state)
+    refusal = await relay(*typed.split(), str(job), "--yes")
+    [command] = re.findall("`relay (.*)`", refusal.err)
+    assert (refusal.code, command) == (5, f"{meant} {job}")
+    assert (await relay(*shlex.split(command), "--yes")).code == 0
+
+
+@pytest.mark.parametrize(
+    ("typed", "advice"),
+    [
+        ("dead retry", "Did you mean `relay dead redrive`?"),
+        ("job redrive", "Did you mean `relay dead redrive`?"),
+        ("job delete", "Did you mean `relay job cancel` or `relay job erase`?"),
+        ("endpoint create", "Did you mean `relay endpoint add`?"),
+        ("dead frobnicate", "The commands of `relay dead` are discard, list, redrive, show."),
+    ],
+)
+async def test_an_unknown_verb_names_a_known_one(run_relay: Relay, typed: str, advice: str) -> None:
+    result = await run_relay(*typed.split(), "2")
+    assert (result.code, advice in result.err) == (2, True), result.err
