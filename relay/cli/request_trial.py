@@ -1,5 +1,8 @@
 """`relay try-request`."""
 
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 
 import click
@@ -15,9 +18,10 @@ from relay.config import Settings
 from relay.errors import ConfigError, UnknownDestinationError
 from relay.operator.destinations.registry import no_such_destination
 from relay.operator.jobs.selection import Selection
-from relay.operator.trials.request_trial import RequestTrial, try_requests
+from relay.operator.trials.request_trial import TriedJob, try_requests
 from relay.text.counts import counted
 from relay.text.escaping import escaped
+from relay.text.times import TimeRange
 
 
 @click.command(name="try-request")
@@ -50,23 +54,41 @@ async def request_trial(
     if own is None:
         raise UnknownDestinationError(no_such_destination(destination, settings.destinations))
 
+    # Jobs are printed as they are read, since 100 bodies can have 400 MiB. So the databases take turns.
+    turn = asyncio.Lock()
+
     async def work(chosen: Settings) -> None:
-        async with open_database(chosen) as database:
+        async with open_database(chosen) as database, turn:
             asked = Selection(destination=destination, topic=topic, since=since)
             selection, time_range = await announce_range(database, asked, "inserted")
-            trial = await try_requests(database, own, selection, most=limit, database_name=chosen.database.name)
-        if as_json:
-            click.echo(output.as_json(trial, time_range))
-        else:
-            say(_text(trial))
+            jobs = try_requests(database, own, selection, most=limit, database_name=chosen.database.name)
+            await (_print_json(destination, time_range, jobs) if as_json else _print_text(destination, jobs))
 
     return await work_on_all(context, settings, work, needs_rows=False)
 
 
-def _text(trial: RequestTrial) -> str:
-    dead = sum(each.request.fault is not None for each in trial.jobs)
-    lines = [f"{counted(len(trial.jobs), 'job')} of {trial.destination} tried; {dead} would be dead"]
-    for each in trial.jobs:
-        lines += ["", escaped(f"job {each.id}, {each.topic}: {request_line(each.request)}")]
-        lines.append(f"  {request_result(each.request) or 'the payload, as it is'}")
-    return "\n".join(lines)
+@dataclass(frozen=True, slots=True)
+class _Head:
+    destination: str
+
+
+async def _print_json(destination: str, time_range: TimeRange | None, jobs: AsyncIterator[TriedJob]) -> None:
+    """Prints one object. After an error its line ends unfinished, so that nobody takes it for the whole result."""
+    first = await anext(jobs, None)
+    click.echo(output.as_json(_Head(destination), time_range).removesuffix("}") + ', "jobs": [', nl=False)
+    try:
+        click.echo(output.json_line(asdict(first)) if first else "", nl=False)
+        async for each in jobs:
+            click.echo(f", {output.json_line(asdict(each))}", nl=False)
+        click.echo("]}", nl=False)
+    finally:
+        click.echo()
+
+
+async def _print_text(destination: str, jobs: AsyncIterator[TriedJob]) -> None:
+    tried = dead = 0
+    async for each in jobs:
+        tried, dead = tried + 1, dead + (each.request.fault is not None)
+        say(escaped(f"job {each.id}, {each.topic}: {request_line(each.request)}"))
+        say(f"  {request_result(each.request) or 'the payload, as it is'}\n")
+    say(f"{counted(tried, 'job')} of {destination} tried; {dead} would be dead")

@@ -109,7 +109,7 @@ def _mislabelled_bodies(settings: Settings) -> Iterator[str]:
                     "JSON in UTF-8: remove content_type, or remove body and have the producer insert the bytes to send"
                 )
         if with_body and "content-encoding" in map(str.lower, each.headers):
-            yield f"destinations.{name}.headers has Content-Encoding, but a body of requests is never encoded: remove it"
+            yield f"destinations.{name}.headers has Content-Encoding, but no body of requests is encoded: remove it"
 
 
 def _skipped(settings: Settings) -> Iterator[str]:

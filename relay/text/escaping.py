@@ -10,6 +10,8 @@ _QUOTED_IN_SQL = re.compile(r"""(?:"[^"]*")+|E?(?:'[^']*')+""")
 
 def escaped(text: str) -> str:
     """Returns foreign text as one line, without characters that a terminal would interpret."""
+    if text.isprintable():
+        return text
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
 
 

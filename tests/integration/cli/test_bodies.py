@@ -1,10 +1,15 @@
 """What the commands say about a destination whose requests have a `body`."""
 
 import json
+import tracemalloc
 
 import pytest
 
+from relay.config import load
+from relay.database.connection.pool import Database
 from relay.database.statements import SQL
+from relay.operator.jobs.selection import Selection
+from relay.operator.trials.request_trial import try_requests
 from tests.integration.cli.conftest import DEAD, rows
 from tests.support.databases import run
 
@@ -46,21 +51,21 @@ async def test_a_trial_shows_the_requests_of_the_newest_jobs_without_needing_the
         (good, SENT),
     ]
     shown = (await relay("try-request", "chat", "--limit", "4")).out.splitlines()
-    assert shown[0] == "4 jobs of chat tried; 1 would be dead"
-    assert shown[3::3] == [
+    assert shown[-1] == "4 jobs of chat tried; 1 would be dead"
+    assert shown[1::3] == [
         "  the payload, as it is",
         "  no body",
         f"  would be a dead letter: {jobs[2]['request']['fault']}",
         "  " + SENT.replace("\u009b", "\\x9b"),
     ]
-    assert shown[-2] == f"job {good}, order.paid: POST as a/b"
+    assert shown[-4] == f"job {good}, order.paid: POST as a/b"
 
 
 async def test_an_erased_job_has_no_request_and_is_not_tried(relay, insert):
     good, erased = await insert("chat", key="k", payload=PAYLOAD), str(await insert("chat", payload=PAYLOAD))
     assert (await relay("job", "erase", erased, "--discard", "--why", "asked", "--yes")).code == 0
     shown = (await relay("try-request", "chat")).out.splitlines()
-    assert (shown[0], shown[2]) == ("1 job of chat tried; 0 would be dead", f"job {good}, order.paid: POST as a/b")
+    assert (shown[-1], shown[0]) == ("1 job of chat tried; 0 would be dead", f"job {good}, order.paid: POST as a/b")
     assert "dead letter" not in (await relay("job", "show", erased, "--payload")).out
 
 
@@ -141,3 +146,21 @@ async def test_a_newer_visitor_does_not_hide_an_earlier_release(relay, connectio
         await connection.execute(SQL["visit"], visit | {"findings": None})
     assert (await relay("sync")).code == code
     assert (await relay("status", "--json")).code == 0
+
+
+async def test_the_memory_of_a_trial_does_not_grow_with_its_jobs(database, configured, connection):
+    configure(configured, requests={"*": {"body": ["{$.text}", "{$.text}"]}})
+    destination = load(configured, {"RELAY_DATABASE_DSN": database}).request_makers()["chat"]
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload)"
+        " SELECT 'chat', 'a', json_build_object('text', repeat('x', 100000)) FROM generate_series(1, 100)"
+    )
+    peaks = {}
+    async with Database(database, name="trial") as connections:
+        for most in (10, 100):
+            tracemalloc.start()
+            jobs = try_requests(connections, destination, Selection(destination="chat"), most=most, database_name="")
+            tried = len([each.id async for each in jobs])
+            peaks[tried] = tracemalloc.get_traced_memory()[1]
+            tracemalloc.stop()
+    assert peaks[100] < 2 * peaks[10]
