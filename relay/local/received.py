@@ -13,6 +13,9 @@ from typing import Any
 from relay.rules.requests.signing import signature
 from relay.text.escaping import escaped, printable_json
 
+# Deep nesting would make a payload a thousand times as long.
+_MOST_INDENTED = 8 << 20
+
 TOLERANCE_S = 300
 VALID = "valid"
 
@@ -72,10 +75,20 @@ class Received:
         if self.body is None:
             yield f"{self.body_base64} (base64)"
             return
-        try:
-            yield from json.dumps(json.loads(self.body), indent=2, ensure_ascii=False).splitlines()
-        except (ValueError, RecursionError):
-            yield from self.body.splitlines()
+        yield from _indented(self.body).splitlines()
+
+
+def _indented(text: str) -> str:
+    """Returns JSON with indentation. Any other text stays as it is, and so does JSON that would grow too much."""
+    pieces, size = [], 0
+    try:
+        for piece in json.JSONEncoder(indent=2, ensure_ascii=False).iterencode(json.loads(text)):
+            pieces.append(piece)
+            if (size := size + len(piece)) > _MOST_INDENTED:
+                return text
+    except (ValueError, RecursionError):
+        return text
+    return "".join(pieces)
 
 
 def number(text: str | None) -> int | None:

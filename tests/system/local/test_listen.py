@@ -6,7 +6,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
+from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -228,3 +229,10 @@ async def test_another_method_is_printed_and_forwarded(listen: Listen, receiver:
     [received], [arrival] = listening.requests, receiver.arrivals
     assert f" {method} /docs/a%2Fb\n" in received.as_text()
     assert (arrival.method, arrival.target, received.status) == (method, "/docs/a%2Fb", 204)
+
+
+def test_a_deeply_nested_payload_is_printed_without_indentation() -> None:
+    body = "[" * 400 + ",".join("0" * 20_000) + "]" * 400
+    empty: dict[str, Any] = dict.fromkeys(each.name for each in fields(Received))
+    known = {"received_at": datetime.now(UTC), "duration_s": 0.0, "response": "", "headers": {}, "body": body}
+    assert len(Received(**empty | known).as_text()) < 2 * len(body)
