@@ -41,6 +41,10 @@ _SCRIPT_HEADER = b"""\
 -- If your configuration has the section endpoints, also run `relay migrate` with it afterwards, as the same user.
 -- Endpoints need a role and two indexes that this script lacks: no transaction can build an index concurrently."""
 
+# These migrations have the operator @? outside of quotes, where JDBC takes its question mark for a parameter.
+_WITH_QUESTION_MARKS = frozenset({1, 28})
+_QUOTED = b"DO $do$ BEGIN EXECUTE $migration$\n%b\n$migration$; END $do$;"
+
 _RECORD = sql.SQL(
     "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
 )
@@ -148,7 +152,8 @@ def script(after: int = 0, *, one_login: bool = False) -> str:
             parts.append(SQL["finite_times"].strip() + b";")
         if after:
             parts += _ended(keep_dependents(migration))
-        parts.append((without_roles(migration.sql) if one_login else migration.sql).strip())
+        statements = (without_roles(migration.sql) if one_login else migration.sql).strip()
+        parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
     parts += _ended([_BECOME_LOGIN])
     return b"\n\n".join(parts).decode() + "\n"
 

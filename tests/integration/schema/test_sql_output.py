@@ -1,5 +1,6 @@
 """Other tools can apply the output of `relay migrate --sql`, and leave nothing to migrate."""
 
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -134,3 +135,10 @@ def test_a_script_without_migrations_is_refused() -> None:
 def test_it_contains_no_placeholders_of_migration_tools(everything: str) -> None:
     assert "${" not in everything
     assert not text(everything).compile().params
+
+
+def test_the_script_has_nothing_that_jdbc_takes_for_a_parameter_or_an_escape(everything: str) -> None:
+    unquoted = re.sub(r"""--.*|'[^']*'|"[^"]*"|(\$\w*\$)(?s:.*?)\1""", "", everything)
+    assert "CREATE TABLE" in unquoted
+    assert re.findall(".*[?{].*", unquoted) == []
+    assert "${" not in everything  # a placeholder of Flyway and Liquibase
