@@ -48,7 +48,8 @@ ENV PATH=/opt/relay/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 RELAY
 USER 65532:65532
 WORKDIR /etc/relay
 STOPSIGNAL SIGTERM
+# urlopen would send the request to the proxy in http_proxy.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=40s --retries=3 \
-  CMD ["python", "-c", "import os, urllib.request as http; http.urlopen('http://127.0.0.1:' + (os.environ.get('RELAY_WEB_PORT') or os.environ['PORT']) + '/livez', timeout=4)"]
+  CMD ["python", "-c", "import os, urllib.request as http; http.build_opener(http.ProxyHandler({})).open('http://127.0.0.1:' + (os.environ.get('RELAY_WEB_PORT') or os.environ['PORT']) + '/livez', timeout=4)"]
 ENTRYPOINT ["relay"]
 CMD ["run"]

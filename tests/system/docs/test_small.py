@@ -1,6 +1,7 @@
 """docs/deploy/small.md: each way to run the relay delivers a job."""
 
 import asyncio
+import json
 import re
 import shlex
 import shutil
@@ -18,7 +19,7 @@ import yaml
 
 from relay.local.sandbox import Sandbox
 from tests.support import databases
-from tests.support.pages import ROOT, snippet
+from tests.support.pages import ROOT, snippet, text
 from tests.support.ports import free_port
 from tests.support.program import ended, environment_with
 from tests.support.receiver import Receiver
@@ -90,6 +91,19 @@ async def test_compose_accepts_the_service_and_passes_the_variables(machine: Mac
     (machine.folder / "compose.yaml").write_text(snippet(PAGE, "compose"))
     checked = await machine.run(BIN / "docker-compose", "--project-name", "shop", "config", **machine.variables)
     assert yaml.safe_load(checked.stdout)["services"]["relay"]["environment"] == machine.variables
+
+
+@pytest.mark.parametrize("services", [snippet(PAGE, "compose"), text("docker-compose.yml")], ids=["page", "file"])
+def test_no_program_that_ignores_sigterm_is_the_first_process_of_a_container(services: str) -> None:
+    replaced = [each for each in yaml.safe_load(services)["services"].values() if "entrypoint" in each]
+    assert {each.get("init") for each in replaced} == {True}
+
+
+async def test_the_health_check_of_the_image_ignores_a_proxy(machine: Machine, receiver: Receiver) -> None:
+    [command] = re.findall(r"^HEALTHCHECK .*\n +CMD (.*)", text("Dockerfile"), re.MULTILINE)
+    port, proxy = str(httpx.URL(receiver.url()).port), f"http://127.0.0.1:{free_port()}"
+    checked = await machine.run(*json.loads(command), RELAY_WEB_PORT=port, http_proxy=proxy, no_proxy="", NO_PROXY="")
+    assert checked.returncode == 0, checked.stderr
 
 
 @pytest.mark.long
