@@ -35,7 +35,7 @@ jobs:
     container: python:${{ matrix.python }}-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: {persist-credentials: false}
+        with: {persist-credentials: false, fetch-depth: 0} # tests install earlier commits
       # The checkout belongs to the runner's user, so git refuses it to the container's root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run test test-rest

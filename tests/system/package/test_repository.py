@@ -40,6 +40,15 @@ def test_a_job_in_a_container_lets_git_read_the_checkout(workflow: Path) -> None
         assert "container" not in job or any("safe.directory" in each for each in before_the_last), name
 
 
+@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
+def test_a_job_that_runs_the_stages_checks_out_the_whole_history(workflow: Path) -> None:
+    # Otherwise .ci/with fetches it, which a private repository refuses without credentials.
+    for name, job in yaml.safe_load(workflow.read_text())["jobs"].items():
+        if any(re.search(r"\.ci/|make (nightly|extended)", step.get("run", "")) for step in job["steps"]):
+            [checkout] = [step for step in job["steps"] if step.get("uses", "").startswith("actions/checkout@")]
+            assert checkout["with"].get("fetch-depth") == 0, name
+
+
 def test_the_folders_of_the_core_exist() -> None:
     # make passes over a missing one, whose tests would leave `make test` unnoticed after a rename.
     [core] = re.findall(r"^CORE_FOLDERS := (.*)", text("Makefile").replace("\\\n", ""), re.MULTILINE)
