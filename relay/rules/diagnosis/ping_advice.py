@@ -63,7 +63,8 @@ def remedy_for(error: LastError | str | None) -> str:
     detail = error.detail if isinstance(error, LastError) else error or ""
     if status := int(found[0]) if (found := _STATUS.match(detail)) else None:
         if status in {401, 403}:
-            return "check that the receiver has this destination's secret, then its credentials and clock"
+            check = "check that the receiver has this destination's secret, then its credentials and clock"
+            return check if status == 401 else f"{check}, unless its response says that it throttles, as AWS does"
         meaning = (_STATUSES.get(status) or _CLASSES.get(status // 100, "")).format(method="such request")
     else:
         meaning = _BY_CLASS.get(error.error_class, "") if isinstance(error, LastError) else ""

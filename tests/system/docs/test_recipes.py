@@ -101,6 +101,11 @@ async def test_discord_gets_a_short_message_that_may_mention_nobody(bodies):
         assert utf16_length(body["content"]) <= 2_000
 
 
+@pytest.mark.parametrize("recipe", ["slack", "teams", "discord", "pagerduty"])
+async def test_the_message_about_a_dead_letter_names_its_job(bodies, recipe):
+    assert str(2**62) in json.dumps((await bodies(recipe))["relay.job.dead"])
+
+
 async def test_pagerduty_gets_events_within_its_limits(bodies):
     for body in (await bodies("pagerduty")).values():
         assert (body["routing_key"], body["payload"].keys() >= {"summary", "source", "severity"}) == (ROUTING_KEY, True)

@@ -48,3 +48,7 @@ def test_every_fault_that_a_receiver_can_cause_is_explained(error_class: ErrorCl
 @pytest.mark.parametrize("detail", ["401 Unauthorized", "403 Forbidden"])
 def test_a_stored_refusal_points_to_the_secret(detail: str) -> None:
     assert remedy_for(detail).startswith("check that the receiver has this destination's secret")
+
+
+def test_a_403_may_also_be_a_rate_limit() -> None:
+    assert ["throttles" in remedy_for(detail) for detail in ("401 Unauthorized", "403 Forbidden")] == [False, True]
