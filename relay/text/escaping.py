@@ -5,14 +5,17 @@ import re
 
 # JSON text has the controls below a space only as white space between its values.
 _DELETE_OR_NOT_ASCII = re.compile(r"[^\x00-\x7e]+")
+_NOT_PLAIN = re.compile(r"[^ -~]+")
 _QUOTED_IN_SQL = re.compile(r"""(?:"[^"]*")+|E?(?:'[^']*')+""")
 
 
 def escaped(text: str) -> str:
     """Returns foreign text as one line, without characters that a terminal would interpret."""
-    if text.isprintable():
-        return text
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
+    return text if text.isprintable() else _NOT_PLAIN.sub(_escaped_run, text)
+
+
+def _escaped_run(found: re.Match[str]) -> str:
+    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in found[0])
 
 
 def printable_sql(quoted: str) -> str:
