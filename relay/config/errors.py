@@ -1,6 +1,7 @@
 """Errors of the configuration: the place where a key is written, its path, and a sentence that says what to do."""
 
 import difflib
+import functools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, get_args
@@ -10,6 +11,7 @@ from pydantic import BaseModel, ValidationError
 from relay.errors import ConfigError
 from relay.rules.matching.filter_syntax import FilterError
 from relay.rules.requests.body_syntax import BodyError
+from relay.text.counts import counted
 from relay.text.escaping import escaped
 
 KeyPath = tuple[str | int, ...]
@@ -51,6 +53,8 @@ _SECRET_KEYS = {
     "wake_token",
     "keys",
 }
+# Aliases can repeat a mistake thousands of times.
+_MOST_LINES = 100
 _EXPECTED = {"dict_type": "a mapping", "model_type": "a mapping", "tuple_type": "a list", "frozen_set_type": "a list"}
 
 
@@ -86,7 +90,9 @@ class Origin:
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
         """Return an error with one line for each problem; a problem with an inherited key appears once."""
-        return ConfigError("\n".join(dict.fromkeys(map(self.line, problems))))
+        lines = list(dict.fromkeys(map(self.line, problems)))
+        more = [f"and {counted(len(lines) - _MOST_LINES, 'more problem')}"] if len(lines) > _MOST_LINES else []
+        return ConfigError("\n".join([*lines[:_MOST_LINES], *more]))
 
     def line(self, problem: KeyProblem) -> str:
         """Return the problem with its place and its key."""
@@ -155,10 +161,14 @@ def _sentence(path: KeyPath, found: Mapping[str, Any], tree: type[BaseModel]) ->
 
 
 def _unknown(path: KeyPath, tree: type[BaseModel]) -> str:
-    names = _keys_at(path[:-1], tree)
-    if near := difflib.get_close_matches(str(path[-1]), names, 1):
+    return _instead_of(str(path[-1]), tuple(_keys_at(path[:-1], tree)), tree)
+
+
+@functools.lru_cache(maxsize=1024)
+def _instead_of(key: str, names: tuple[str, ...], tree: type[BaseModel]) -> str:
+    if near := difflib.get_close_matches(key, names, 1):
         return f"unknown key; did you mean {near[0]}?"
-    elsewhere = [dotted((group, str(path[-1]))) for group in tree.model_fields if path[-1] in _keys_at((group,), tree)]
+    elsewhere = [dotted((group, key)) for group in tree.model_fields if key in _keys_at((group,), tree)]
     if elsewhere:
         return f"unknown key here; did you mean {elsewhere[0]}?"
     return f"unknown key; the keys here are {', '.join(names)}"

@@ -44,3 +44,9 @@ def test_a_file_that_aliases_name_many_times_is_held_once(loaded: Load, tmp_path
     body = loaded(repeated(f"{{file: {tmp_path}/key}}", 2)).destinations["chat"].requests["a.*"].body
     assert body is not None
     assert (len(body.secrets), len({id(secret) for _, secret in body.secrets})) == (111, 1)
+
+
+def test_a_mistake_that_aliases_repeat_does_not_flood_the_terminal(refused: Refused) -> None:
+    first = "destinations:\n  d: &d {url: 'https://a.example/', signed: false, tipics: []}\n"
+    lines = refused(first + "".join(f"  d{n}: *d\n" for n in range(299)))
+    assert (len(lines), lines[-1]) == (101, "and 200 more problems")

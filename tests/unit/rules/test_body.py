@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from relay.model.body import NO_BODY, BodySecret
 from relay.model.destination import RequestForm
-from relay.rules.requests.body import LARGEST_BODY, UnusableBodyError, shaped
-from relay.rules.requests.body_syntax import BodyError, parse_body
+from relay.rules.requests.body import UnusableBodyError, shaped
+from relay.rules.requests.body_syntax import LARGEST_BODY, BodyError, parse_body
 from relay.slices import at_once
 from tests.support.calls import calls
 from tests.system.docs.wire import JOB
