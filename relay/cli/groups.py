@@ -4,7 +4,7 @@ import click
 
 _AGAIN, _REMOVE = ("retry", "redrive", "replay", "resend", "requeue"), ("cancel", "discard", "delete", "remove")
 # What people call a verb in other tools, or in the group beside it.
-_MEANT = {
+_MEANT: dict[str, dict[str, tuple[str, ...]]] = {
     "dead": {**dict.fromkeys(_AGAIN, ("dead redrive",)), **dict.fromkeys(_REMOVE, ("dead discard",))},
     "job": {
         **dict.fromkeys(_AGAIN, ("job retry", "dead redrive")),
