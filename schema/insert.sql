@@ -197,7 +197,19 @@ BEGIN
         END IF;
         IF broken IS NOT NULL THEN
             RAISE EXCEPTION 'new row for relation "job" violates check constraint "%"', broken
-                USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken;
+                USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken,
+                      HINT = CASE broken
+                          WHEN 'job_topic_is_dotted_words'
+                              THEN 'A topic has 1 to 255 of A-Z a-z 0-9 _ . : / -, and begins with a letter, a digit '
+                                   'or _. Write it as in order.paid.'
+                          WHEN 'job_destination_is_a_lower_case_name'
+                              THEN 'A destination has 1 to 63 of a-z 0-9 _ -, as in the configuration of the relay. '
+                                   'To reach an endpoint, write a tenant instead.'
+                          WHEN 'job_idempotency_key_is_visible_ascii_without_dot'
+                              THEN 'A key has 1 to 255 ASCII characters, and no space, dot, comma, semicolon, double '
+                                   'quote or backslash. Write NULL to get a random one.'
+                          ELSE 'docs/produce/README.md of the outbox relay says what to do for each rule.'
+                      END;
         END IF;
 
         -- Replicas find a waiting job that has expired through outbox.expiry, below.

@@ -238,3 +238,18 @@ async def test_the_rules_hold_without_standard_conforming_strings(producer: Conn
     await insert(producer, idempotency_key="a]t", headers='{"X-A": "a\\tb"}')
     with pytest.raises(errors.CheckViolation):
         await insert(producer, idempotency_key="a\\b")
+
+
+@pytest.mark.parametrize(
+    ("columns", "hint"),
+    [
+        ({"topic": "order paid"}, "A-Z a-z 0-9 _ . : / -"),
+        ({"destination": "Billing"}, "a-z 0-9 _ -"),
+        ({"idempotency_key": "a,b"}, "no space, dot, comma"),
+        ({"entity_key": ""}, "docs/produce/README.md"),
+    ],
+)
+async def test_a_refusal_has_a_hint(producer: Connection, columns: dict[str, str], hint: str) -> None:
+    with pytest.raises(errors.CheckViolation) as refused:
+        await insert(producer, **columns)
+    assert hint in (refused.value.diag.message_hint or "")
