@@ -71,11 +71,13 @@ async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connectio
 async def test_newer_events_hide_no_open_one(acme, customer, connection, state, status):
     name = await added(acme)
     hidden = event(await job(connection, "acme", state))
-    await connection.execute(
-        "INSERT INTO outbox.job (tenant, destination, topic, payload, status, holds_lane, finished_at) "
-        "SELECT 'acme', %s, 'order.paid', '{}', 'done', false, now() FROM generate_series(1, 5100)",
-        (name,),
-    )
+    async with connection.transaction():
+        await connection.execute("SET LOCAL session_replication_role = replica")
+        await connection.execute(
+            "INSERT INTO outbox.job (tenant, destination, topic, payload, status, holds_lane, finished_at) "
+            "SELECT 'acme', %s, 'order.paid', '{}', 'done', false, now() FROM generate_series(1, 5100)",
+            (name,),
+        )
     assert hidden in (await customer.get(f"/events?endpoint={name}&status={status}")).text
 
 

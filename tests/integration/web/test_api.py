@@ -70,6 +70,7 @@ async def test_every_response_matches_the_document(
         ("GET", "v1/traffic", None),
         ("GET", "v1/traffic?destination=billing&period=7d", None),
         ("GET", "v1/dead", None),
+        ("GET", "v1/dead/groups", None),
         ("GET", "v1/dead?limit=2", None),
         ("GET", "v1/jobs", None),
         ("GET", "v1/jobs?key=dead-1", None),

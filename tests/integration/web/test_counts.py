@@ -52,6 +52,16 @@ async def test_every_count_leads_to_as_many_jobs(
             assert (link, len(await listed(admin, link))) == (link, int(count))
 
 
+async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncClient, seeded: Seeded) -> None:  # noqa: ARG001
+    page = (await admin.get("/admin/dead/groups")).text
+    links = _COUNT.findall(page)
+    assert sum(int(count) for _, count in links) == len(await listed(admin, "/admin/dead")) > 0
+    previews = re.findall(r'href="([^"]+)">Discard…', page)
+    for (link, count), preview in zip(links, previews, strict=True):
+        assert len(await listed(admin, link)) == int(count)
+        assert f"{count} would be discarded" in (await admin.get(html.unescape(preview))).text
+
+
 async def test_due_retrying_and_scheduled_lead_to_different_jobs(
     viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
