@@ -6,6 +6,7 @@ import re
 import httpx
 
 from relay.operator.jobs.listing import COUNTED
+from relay.text.counts import counted
 from relay.web.admin.service import OFFERED
 from tests.conftest import Connection
 from tests.integration.web.seed import Seeded
@@ -59,7 +60,7 @@ async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncCl
     previews = re.findall(r'href="([^"]+)">Discard…', page)
     for (link, count), preview in zip(links, previews, strict=True):
         assert len(await listed(admin, link)) == int(count)
-        assert f"{count} would be discarded" in (await admin.get(html.unescape(preview))).text
+        assert f"{counted(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
 
 
 async def test_due_retrying_and_scheduled_lead_to_different_jobs(
