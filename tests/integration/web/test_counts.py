@@ -6,6 +6,7 @@ import re
 import httpx
 
 from relay.operator.jobs.listing import COUNTED
+from relay.text.counts import counted
 from relay.web.admin.service import OFFERED
 from tests.conftest import Connection
 from tests.integration.web.seed import Seeded
@@ -50,6 +51,16 @@ async def test_every_count_leads_to_as_many_jobs(
         assert (path, sorted(int(count) for _, count in links)) == (path, sorted(counts))
         for link, count in set(links):
             assert (link, len(await listed(admin, link))) == (link, int(count))
+
+
+async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncClient, seeded: Seeded) -> None:  # noqa: ARG001
+    page = (await admin.get("/admin/dead/groups")).text
+    links = _COUNT.findall(page)
+    assert sum(int(count) for _, count in links) == len(await listed(admin, "/admin/dead")) > 0
+    previews = re.findall(r'href="([^"]+)">Discard…', page)
+    for (link, count), preview in zip(links, previews, strict=True):
+        assert len(await listed(admin, link)) == int(count)
+        assert f"{counted(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
 
 
 async def test_due_retrying_and_scheduled_lead_to_different_jobs(
