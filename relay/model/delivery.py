@@ -183,7 +183,8 @@ class Failure:
 class Health:
     """What an attempt says about this `version` of an endpoint; see `relay.rules.outcomes.endpoint_attempt`.
 
-    It has `erred` if it has answered, but failed the job. `learned` is the replica's limit for it, if there is one.
+    It has `erred` if it has answered, but failed the job, and it `reopens` if it has answered while it was probing.
+    `learned` is the replica's limit for it, if there is one.
     """
 
     version: int
@@ -191,6 +192,7 @@ class Health:
     gone: bool
     wait_s: float | None
     erred: bool = False
+    reopens: bool = False
     learned: Learned | None = None
 
 

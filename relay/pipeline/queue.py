@@ -257,13 +257,15 @@ class DestinationQueue:
         return Capacity(max(0, jobs), retries, self._look_for_newest(now_s, probe=retries > 0) if jobs > 0 else 0.0)
 
     def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
-        """Returns `Capacity.newest_s` for a claim. An endpoint's probes alternate between its oldest and newest job."""
+        """Returns `Capacity.newest_s`. Every second probe of an endpoint, or while sifting, is the newest job."""
         tenancy = self.destination.tenancy
         if probe and tenancy is not None and tenancy.probing:
             return math.inf if tenancy.failures % 2 else 0.0
         if not self.flow.sifts:
             self._newest_s = -math.inf
-        elif not probe and (since_s := now_s - self._newest_s) >= _NEWEST_EVERY_S:
+        elif probe:
+            return math.inf if self.flow.probes % 2 else 0.0
+        elif (since_s := now_s - self._newest_s) >= _NEWEST_EVERY_S:
             self._newest_s = now_s
             return since_s
         return 0.0

@@ -34,9 +34,9 @@ class SharedSlots:
         self._lapse_timer: asyncio.TimerHandle | None = None
         self._crowd_until_s = -math.inf
 
-    def in_crowd(self, now_s: float, joining: int = 0) -> bool:
-        """Whether the failing destinations are a crowd together with `joining` more, or lately were."""
-        if self.rule.failing + joining > CROWD_ABOVE:
+    def in_crowd(self, now_s: float, sifting: int = 0) -> bool:
+        """Whether this replica's failing endpoints, or the `sifting` ones of a database, are a crowd or lately were."""
+        if self.rule.crowded or sifting > CROWD_ABOVE:
             self._crowd_until_s = now_s + _CROWD_LASTS_S
         return now_s < self._crowd_until_s
 

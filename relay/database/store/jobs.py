@@ -183,8 +183,10 @@ class Store:
         health = self._endpoint_outcomes(settlements)
         sent_s = time.monotonic()
         ours, *found = await self.database.transact(("settle", outcomes), *health, *advance, *events, *pauses)
-        # Other replicas may be able to send released jobs sooner. Only such jobs cost this second round trip.
-        await wake(self.database, [s.job.destination for s in batch if not (s.charged or s.pauses or s.health)])
+        # Other replicas may be able to send released jobs sooner, and those of an endpoint that was probing. Only such
+        # jobs cost this second round trip.
+        sendable = [s for s in batch if (s.health.reopens if s.health else not (s.charged or s.pauses))]
+        await wake(self.database, [s.job.destination for s in sendable])
         probe_in_s = found.pop(0)[0].probe_in_s if health else None
         settled = rows.settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._name)
         return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)

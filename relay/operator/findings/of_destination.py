@@ -106,24 +106,29 @@ class _Rule:
         remedy = f"start replicas that have it, or stop routing to it with `relay sync --retire {self._name}`"
         return self._found("destination_unserved", "no replica has it configured", remedy, self._due_since())
 
-    def _failing(self) -> Finding | None:
-        """Reports a destination at which no attempt has succeeded since the last failures, if jobs are affected."""
+    def _has_stopped(self) -> bool:
+        """Whether no attempt has succeeded since the last failures, and jobs are affected."""
         it, row = self._it, self._row
         # A job of another database may have opened the breaker, or got the Retry-After.
         is_open = it.condition is not None and (it.condition.breaker == "open" or it.condition.wait_s >= LATE_S)
         has_failed = it.failing_since is not None or (row is not None and row.failing)
+        has_victims = self._has_waiting() or (not it.retired and (it.dead or it.discarded_last_hour.get("expired")))
+        return bool(has_victims) and (is_open or (has_failed and self._is_more_than_a_retry()))
+
+    def _has_waiting(self) -> bool:
+        it = self._it
         # After a failure that is not charged, such as that of a token, a job counts as scheduled.
         is_held = it.scheduled and it.condition is not None and it.condition.breaker != "closed"
-        waits = it.due or it.retrying or it.running or is_held
-        has_victims = waits or (not it.retired and (it.dead or it.discarded_last_hour.get("expired")))
-        if not (has_victims and (is_open or (has_failed and self._is_more_than_a_retry()))):
+        return bool(it.due or it.retrying or it.running or is_held)
+
+    def _failing(self) -> Finding | None:
+        if not self._has_stopped() or self._is_full() or self._delivers_others():
             return None
-        if self._is_full() or self._delivers_others():
-            return None
+        it, row, waits = self._it, self._row, self._has_waiting()
         error = it.last_error.detail if it.last_error else row.failing_why if row else None
         cause = f"its attempts fail ({error or obstacle(it.condition) or 'with an unknown error'})"
-        if self._topics.topics and it.condition is not None and it.condition.sifts:
-            cause += f", so far for {self._named_topics()}; untried jobs are still sent"
+        if self._topics.topics and it.last_error and it.last_error.error_class == "status" and self._sends_untried():
+            cause += f", so far for {self._named_topics()}"
         then = self._retry_now()
         remedy = f"{remedy_for(it.last_error or error)}; test it with `relay ping {self._name}`"
         return self._found(
@@ -142,13 +147,22 @@ class _Rule:
         it = self._it
         return bool(it.condition and it.condition.learned) and self._facts.age_s(it.failing_since) < LATE_S
 
-    def _delivers_others(self) -> bool:
-        """Whether several jobs fail, and one of another topic was delivered lately, after they had begun to."""
-        first, other_at = self._jobs.failing_since, self._topics.other_at
-        if first is None or other_at is None or other_at <= first or self._facts.age_s(other_at) >= STUCK_S:
-            return False
+    def _sends_untried(self) -> bool:
+        """Whether jobs that were not tried yet are sent, as far as is known."""
         condition = self._it.condition
         return condition is None or condition.breaker == "closed" or condition.sifts or condition.asleep
+
+    def _delivers_others(self) -> bool:
+        """Whether several jobs fail, and another was delivered lately, after they had begun to."""
+        it, first, delivered_at = self._it, self._jobs.failing_since, self._topics.other_at
+        if first is None or not self._topics.topics:
+            return False
+        if it.condition is not None and it.condition.sifts:
+            # A delivery has reset this time, or a beat would have set it within seconds of the first failure.
+            since = it.failing_since or self._facts.now
+            delivered_at = since if (since - first).total_seconds() > ALIVE_S else delivered_at
+        is_recent = delivered_at is not None and delivered_at > first and self._facts.age_s(delivered_at) < STUCK_S
+        return is_recent and self._sends_untried()
 
     def _named_topics(self) -> str:
         topics = self._topics.topics
@@ -182,13 +196,15 @@ class _Rule:
             return None
         error = jobs.failure.detail if jobs.failure else None
         share = 1 - traffic.success_ratio if traffic else 0.0
-        if self._delivers_others() and (self._it.retrying >= _MANY_FAILURES or self._it.failing_since is not None):
+        is_frequent = traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES
+        is_frequent = is_frequent and not self._is_full()
+        lasts_s = LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S
+        is_lasting = self._facts.age_s(jobs.failing_since) >= lasts_s
+        if self._delivers_others() and (is_frequent or is_lasting or self._has_stopped()):
             cause = f"other jobs arrive, but those of {self._named_topics()} fail, such as job {jobs.failing_id}"
-        elif traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES:
-            if self._is_full():
-                return None
+        elif is_frequent:
             cause = f"in the last 5 minutes {100 * share:.0f} % of its attempts failed, as for job {jobs.failing_id}"
-        elif self._facts.age_s(jobs.failing_since) >= (LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S):
+        elif is_lasting and not self._is_full():
             cause = f"job {jobs.failing_id} has failed {counted(jobs.failing_attempts or 1, 'time')}"
         else:
             return None
@@ -196,7 +212,7 @@ class _Rule:
         if behind := sum(lane.behind for lane in self._status.lanes if lane.holder == jobs.failing_id):
             cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
         remedy = (
-            f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; then run "
+            f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; after the repair, run "
             f"{self._retry_now()}"
         )
         return self._found("jobs_failing", cause, remedy, jobs.failing_since)

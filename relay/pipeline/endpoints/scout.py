@@ -58,7 +58,7 @@ class EndpointScout:
 
     `seal` encrypts endpoints that were written in SQL, and `on_chores` is called when a replica has to look after the
     jobs of an endpoint. `congested` returns whether requests wait for their turn to open a connection.
-    `in_crowd` returns whether too many endpoints fail for any to sift, if so many more were loaded.
+    `in_crowd` returns whether too many endpoints fail for any to sift, given how many a load has counted.
     """
 
     def __init__(
@@ -215,8 +215,7 @@ class EndpointScout:
 
     async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
         found = await self._store.load(names, probes=probes)
-        sifting = [each.name for each in found if each.sifts]
-        if sifting and self._in_crowd(sum(name not in self._cache for name in sifting)):
+        if self._in_crowd(max((each.sifting for each in found), default=0)):
             found = [each._replace(sifts=False) for each in found if each.has_probe or not each.sifts]
         loaded, usual = self._cache.add(found), {each.name for each in found if each.usual}
         for name in loaded:

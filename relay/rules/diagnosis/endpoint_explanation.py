@@ -93,5 +93,5 @@ def _failing(endpoint: EndpointCondition) -> str:
     reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
     at = next_try_at(endpoint)
     when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {instant(at)}"
-    untried = ", and jobs that were not tried yet are still sent" if endpoint.sifts else ""
+    untried = ", and jobs that were not tried yet may be sent sooner" if endpoint.sifts else ""
     return f"has been failing{since}{reason}; the next try is {when}{untried}"

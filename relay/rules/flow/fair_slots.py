@@ -125,9 +125,7 @@ class FairSlots:
         self._most = most_for_one(size)
         self._eighth = size - self._most
         self._held_untried = self._held_slow = self._held_failing = 0
-        self._holders = self._slow_holders = 0
-        #: The faltering and failing destinations.
-        self.failing = 0
+        self._holders = self._slow_holders = self._failing = 0
         # The line that was served longest ago comes first.
         self._lines: dict[Standing, OrderedDict[Account, None]] = {
             standing: OrderedDict() for standing in ("answering", "untried", "slow", "faltering", "failing")
@@ -138,7 +136,7 @@ class FairSlots:
     @property
     def crowded(self) -> bool:
         """Whether the faltering and failing destinations are a crowd."""
-        return self.failing > CROWD_ABOVE
+        return self._failing > CROWD_ABOVE
 
     def available(self, account: Account, now_s: float) -> int:
         """How many more slots the destination would get now."""
@@ -298,7 +296,7 @@ class FairSlots:
     def _stand(self, account: Account, standing: Standing) -> None:
         held, fails = account.held, standing in {"faltering", "failing"}
         self._count(account, -held)
-        self.failing += fails - account.fails
+        self._failing += fails - account.fails
         account.standing, account.fails, account.slow = standing, fails, standing == "slow"
         self._count(account, held)
         if not fails:

@@ -128,6 +128,8 @@ class FlowControl:
         self.failures = 0
         self._failures_since_error = math.inf
         self._answered_s = -math.inf
+        # Whether an attempt has failed since the last success in the state closed.
+        self._was_refused = False
         self._open_s = 0.0
         self._until_s = -math.inf
         self._waiting: Literal["open", "held"] = "open"
@@ -135,6 +137,8 @@ class FlowControl:
         self.since_s = -math.inf
         self._resumed_s = -math.inf
         self._probing = False
+        #: How many probes have begun.
+        self.probes = 0
         #: When an attempt last ended, or began as the only one.
         self.moved_s = -math.inf
         self._slow = False
@@ -316,6 +320,7 @@ class FlowControl:
             self._extras_in_flight += 1
         elif not self._closed and self._has_probe(now_s):
             self._probing = True
+            self.probes += 1
         self.in_flight += 1
         self._retries_in_flight += retry
         return extra
@@ -350,7 +355,7 @@ class FlowControl:
         if outcome == "success":
             self._answered(now_s, took_s, closes=not self._closed and (probe or self.sifts))
             if self._closed:
-                self.failures, self._failures_since_error = 0, math.inf
+                self.failures, self._failures_since_error, self._was_refused = 0, math.inf, False
         elif outcome == "error":
             self._answered(now_s, took_s, closes=False)
             if self.state(now_s) != "held":
@@ -358,6 +363,7 @@ class FlowControl:
             self._failed(now_s, rng, opens=probe)
         elif outcome in {"failure", "outage"}:
             self._learned.refused()
+            self._was_refused = True
             self._failures_since_error += 1 if outcome == "failure" else math.inf
             self._failed(now_s, rng, opens=probe or (self._closed and outcome == "outage"))
             self.hold(now_s, retry_after_s or 0.0)
@@ -442,8 +448,10 @@ class FlowControl:
 
     def _close(self, now_s: float, took_s: float) -> None:
         if not self.sifts and self.has_answered_lately(now_s - took_s):
-            self._learned.stopped(now_s)
-            self._follow_learned(now_s)
+            # Otherwise another replica has caused the wait, and cuts its own limit.
+            if self._was_refused:
+                self._learned.stopped(now_s)
+                self._follow_learned(now_s)
         else:
             self._learned.restart(now_s)
             self._regrow(self.in_flight + 2)

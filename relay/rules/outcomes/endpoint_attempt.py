@@ -61,8 +61,15 @@ def judged(attempt: AttemptResult, result: Result, destination: Destination, ten
         signal = "error"
     asked_s = None if settlement.pauses else attempt.retry_after_s
     wait_s = min(asked_s, destination.retry.retry_after_cap_s) if asked_s else None
-    erred = signal == "error"
-    health = Health(tenancy.version, answered=signal == "success", gone=settlement.pauses, wait_s=wait_s, erred=erred)
+    answered = signal == "success"
+    health = Health(
+        tenancy.version,
+        answered=answered,
+        gone=settlement.pauses,
+        wait_s=wait_s,
+        erred=signal == "error",
+        reopens=answered and tenancy.probing,
+    )
     if health.gone:
         settlement = replace(settlement, delay_s=min(settlement.delay_s, _GONE_DELAY_S))
     if tenancy.probing and not (health.answered or settlement.job.extra):

@@ -81,7 +81,7 @@ class Endpoints:
             seal=self._seal,
             on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
-            in_crowd=lambda joining: budgets.slots.in_crowd(time.monotonic(), joining),
+            in_crowd=lambda sifting: budgets.slots.in_crowd(time.monotonic(), sifting),
         )
         claim = trunk.claiming(budgets.payloads.counted(claimer.step))
         scout: Step = self._scout.step

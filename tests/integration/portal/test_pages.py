@@ -140,7 +140,7 @@ async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(ac
         "failing_since = now() - interval '150 min', failing_why = '503 Service Unavailable', probing = true,"
         " probe_at = now() + interval '210 min'": "Attempts began to fail 2 h ago (503 Service Unavailable), and the"
         " next try is in 3 h.",
-        "sifts_until = now() + interval '1 min'": "New events are still sent.",
+        "sifts_until = now() + interval '1 min'": "New events may be sent sooner.",
         "state = 'paused'": "so its events wait until it is resumed.",
         "state = 'disabled', state_by = 'relay', state_why = 'it has answered 410 Gone'": "because it has answered 410",
         "state = 'active', fault = NULL": "Events of that period were not kept for it.",

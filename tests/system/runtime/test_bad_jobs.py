@@ -58,6 +58,19 @@ async def test_a_new_job_passes_thousands_of_bad_ones(shop, installation, connec
     assert [each.status for each in receiver.arrivals].index(204) < 100
 
 
+async def test_a_new_job_that_has_failed_by_chance_gets_a_probe_before_older_bad_ones(
+    shop, installation, connection, receiver
+):
+    shop()
+    await insert(connection, bad=200, good=1)
+    await connection.execute("UPDATE outbox.job SET attempts = 1")
+    await installation.start()
+
+    await until(connection, GOOD_ARE_DONE)
+
+    assert [each.status for each in receiver.arrivals].index(204) == FAILURES_TO_OPEN + 1
+
+
 async def test_an_extra_request_makes_no_dead_letter(shop, installation, connection):
     shop(max_attempts=1)
     await insert(connection, bad=20)

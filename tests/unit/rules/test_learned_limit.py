@@ -99,5 +99,15 @@ def test_a_burst_starts_at_full_width_at_first_and_after_a_quiet_minute():
     assert (flow.learned(20 + KEPT_S), flow.free(20 + KEPT_S) + flow.in_flight) == (None, 64)
 
 
+@pytest.mark.parametrize(("refused_here", "is_cut"), [(True, True), (False, False)])
+def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is_cut):
+    flow = FlowControl(64)
+    for outcome, now_s in (("success", 0), ("failure" if refused_here else "neutral", 0), ("success", 1)):
+        flow.take(now_s)
+        flow.finish(outcome, now_s, 0.0)
+        flow.hold(now_s, 1.0 if outcome != "success" else 0.0)
+    assert flow.is_paced is is_cut
+
+
 def test_max_in_flight_remains_a_ceiling():
     assert max(each.share for each in results(lambda: AtOnce(8, 0.1), max_in_flight=4)) <= 0.5

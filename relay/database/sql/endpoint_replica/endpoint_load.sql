@@ -6,6 +6,9 @@
 --
 -- A name without a row belongs to a deleted endpoint, whose late jobs become a chore.
 --
+-- `sifting` tells whether an endpoint that sifts is one of a crowd: it counts those that do, among the next 2,000 probes.
+-- None of theirs is more than a quarter of an hour away.
+--
 -- `usual` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves the
 -- claim seven of its eight ranges.
 --
@@ -62,6 +65,17 @@ deleted AS (
 )
 SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.failures, f.probing,
        f.name IN (SELECT p.name FROM probe p WHERE p.due) AS has_probe, f.sifts,
+       CASE WHEN f.sifts
+            THEN (SELECT count(*)
+                    FROM (SELECT
+                            FROM (SELECT k.sifts_until
+                                    FROM outbox.endpoint k
+                                   WHERE k.probe_at <= now() + interval '16 min'
+                                   ORDER BY k.probe_at
+                                   LIMIT 2000) n
+                           WHERE n.sifts_until > now()
+                           LIMIT 100) s)
+            ELSE 0 END AS sifting,
        ((SELECT j.priority = 1
            FROM outbox.job j
           WHERE j.status = 'pending' AND j.destination = f.name
