@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import random
 import time
 from itertools import count
 
@@ -9,7 +10,7 @@ from psycopg import AsyncConnection
 
 from tests.stress.chaos import tenants
 from tests.stress.chaos.incidents import STEADY, STEADY_ENDPOINT
-from tests.stress.chaos.installation import Installation
+from tests.stress.chaos.installation import BUSY_DATABASES, Installation
 from tests.stress.chaos.liveness import Expected, Journal
 from tests.stress.chaos.marks import mark
 from tests.stress.chaos.producers import Producer
@@ -21,6 +22,8 @@ RETURNING id
 """
 # A quiet database has jobs only for these incidents, which must not keep it awake.
 _HOLD_BACK = ("down", "held")
+# The mean time between two bursts, over all databases. A small receiver then gets less than half of its capacity.
+_BURST_EVERY_S = 4.0
 
 
 class Canaries(Producer):
@@ -35,8 +38,12 @@ class Canaries(Producer):
         self.last_job = 1
         self._journal = journal
         self._origin = origin
-        broken = [each.name for each in installation.broken if each.has_jobs]
+        broken = [each.name for each in installation.broken if each.has_jobs and not each.burst]
         self._topics = [name for name in broken if not quiet or name in _HOLD_BACK]
+        self._bursting = [each for each in installation.broken if each.burst and not quiet]
+        self._burst_every_s = _BURST_EVERY_S * (BUSY_DATABASES if installation.has("databases") else 1)
+        self._of_bursts = random.Random(f"{installation.seed}{database}-bursts of canaries")
+        self._next_burst_s = 0.0
         self._has_endpoint = installation.has("endpoints")
         self._lacks_endpoint = self._has_endpoint
         self._pause_s = (3.0, 15.0) if quiet else (0.3, 6.0) if installation.sleeps else (0.2, 1.5)
@@ -56,9 +63,23 @@ class Canaries(Producer):
         self.on_commit()
         for name, id_ in jobs.items():
             self._journal.expected.append(Expected(self._database, name, id_, time.monotonic(), self.bound_s))
+        if self._bursting and time.monotonic() >= self._next_burst_s:
+            await self._burst(connection)
         until_s = time.monotonic() + self._rng.uniform(*self._pause_s)
         while not self.stopping and time.monotonic() < until_s:
             await asyncio.sleep(0.1)
+
+    async def _burst(self, connection: AsyncConnection) -> None:
+        self._next_burst_s = time.monotonic() + self._burst_every_s * self._of_bursts.uniform(0.5, 1.5)
+        topics = [(each, topic) for each in self._bursting for topic in each.burst]
+        jobs = [(each.name, await self._job(connection, topic), each.spares(topic)) for each, topic in topics]
+        await connection.commit()
+        self.committed += 1
+        self.on_commit()
+        now_s = time.monotonic()
+        self._journal.expected += [
+            Expected(self._database, name, id_, now_s, self.bound_s, is_spared=spared) for name, id_, spared in jobs
+        ]
 
     async def _job(self, connection: AsyncConnection, topic: str, tenant: str | None = None) -> int:
         key = f"canary-{next(self._numbers)}"

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 STEADY, STEADY_ENDPOINT = "steady", "endpoint-steady"
 #: As an answer: none within the deadline.
 HANGS = 0
+#: The topic whose jobs fail in the incident `bad_topic`.
+BAD = "bad_topic.bad"
 
 _FAILING = ("destination_failing", "jobs_failing")
 _RETRY = (("resume", "--now", "{name}"), ("job", "retry", "--destination={name}", "--yes"))
@@ -16,7 +18,8 @@ _RETRY = (("resume", "--now", "{name}"), ("job", "retry", "--destination={name}"
 class Incident:
     """One of the findings with these `codes` must explain it, and the `remedy` must end it.
 
-    While it lasts, the receiver gives the `answer`, and with `one_database` only to the jobs of one of several.
+    While it lasts, the receiver gives the `answer`, and with `one_database` only to the jobs of one of several. With a
+    `bad_topic` it gives it only to the jobs of that topic, and with `per_s` only to requests beyond that capacity.
     """
 
     name: str
@@ -25,8 +28,16 @@ class Incident:
     answer: int | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     one_database: bool = False
+    bad_topic: str | None = None
+    per_s: int | None = None
+    #: If its jobs come in bursts: the topic of each job of one.
+    burst: tuple[str, ...] = ()
     #: Whether it is about the jobs of a destination or topic. The others begin when the random faults have ended.
     has_jobs: bool = True
+
+    def spares(self, topic: str) -> bool:
+        """Whether the jobs of this topic are healthy, so that they must arrive while it lasts."""
+        return self.per_s is not None or self.bad_topic not in {None, topic}
 
     def fits(self, features: Collection[str]) -> bool:
         """Whether an installation with these features can have it."""
@@ -43,6 +54,9 @@ INCIDENTS = {
         Incident("refusing", _FAILING, _RETRY, 401),
         Incident("hanging", _FAILING, _RETRY, HANGS),
         Incident("partial", _FAILING, _RETRY, 500, one_database=True),
+        # The first burst is more than the receiver takes in a second, and the second one opens a breaker.
+        Incident("small_receiver", (), answer=429, per_s=20, burst=("small_receiver",) * 30),
+        Incident("bad_topic", _FAILING, _RETRY, 500, bad_topic=BAD, burst=(*[BAD] * 24, "bad_topic")),
         Incident("fatal", ("dead_letters",), (("dead", "redrive", "--destination={name}", "--force", "--yes"),), 422),
         Incident("paused", ("destination_paused",), (("resume", "{name}"),)),
         Incident("unrouted", ("jobs_unrouted",), (("sync",), ("route",))),

@@ -45,7 +45,7 @@ _SPARE_S = 2.0
 
 @dataclass(frozen=True)
 class Installation:
-    """`retry_base_s` is that of the destinations with an incident. The others retry within half a second.
+    """`retry_base_s` is that of the destinations whose jobs wait for a repair. Others retry within half a second.
 
     `commands_wake` says whether the operators' file has `web.wake_url`.
     """

@@ -18,14 +18,17 @@ from tests.stress.chaos.receiver import Arrival
 _A_RETRY_S, _SEVERAL = 60.0, 3
 # These explain the wait of a job that no incident concerns.
 _OF_ANY = ("jobs_overdue", "destination_failing", "jobs_failing", "endpoints_overdue", "endpoints_failing")
-# The longest wait of a circuit breaker, which another database's failures can open (docs/design/databases.md).
-_PROBE_S = 75.0
+# Behind bad jobs, a healthy one is sent within the first time, plus the second for each untried job ahead of it.
+_BEHIND_BAD_S, _FOR_EACH_UNTRIED_S = 15.0, 0.2
+# A backlog uses at least this share of a small receiver's capacity.
+_SHARE_OF_CAPACITY = 0.7
 
 
 class Expected(NamedTuple):
     """A job that must arrive, because it was committed or a `command` has said so, at `since_s`.
 
     A request that began before `after_s` does not count. Without a finite `bound_s` any request does, at any time.
+    A job that `is_spared` is a healthy one of a destination with an incident, and has no excuse from that incident.
     """
 
     database: str
@@ -35,6 +38,7 @@ class Expected(NamedTuple):
     bound_s: float
     command: str = ""
     after_s: float = -math.inf
+    is_spared: bool = False
 
 
 @dataclass
@@ -55,6 +59,8 @@ class Excuse:
     def concerns(self, each: Expected) -> bool:
         """Whether it is about this job."""
         if self.database not in {None, each.database} or self.destination not in {None, each.destination}:
+            return False
+        if each.is_spared and self.incident == each.destination:
             return False
         return self.jobs is None or each.job in self.jobs
 
@@ -113,13 +119,17 @@ class Journal:
 def judge(journal: Journal, arrivals: Sequence[Arrival], ended_s: float, verdict: Verdict) -> None:
     """Adds to the verdict what is late, what a command has not brought about, and what no finding has explained."""
     arrived_s = _arrival_times(arrivals)
-    for each in journal.expected:
+    expected = [
+        each._replace(bound_s=_bound_of_spared_s(each, arrived_s(each), journal, arrivals)) if each.is_spared else each
+        for each in journal.expected
+    ]
+    for each in expected:
         _progress(each, min(arrived_s(each), ended_s), journal, verdict)
     for each in journal.unmet(arrivals):
         verdict.ineffective += 1
         verdict.faults.append(f"{_job(each)} never arrived{_after(each, journal)}")
     for inspection in journal.inspections:
-        waiting = [each for each in journal.expected if arrived_s(each) > inspection.ended_s]
+        waiting = [each for each in expected if arrived_s(each) > inspection.ended_s]
         tried = {(each.database, each.destination) for each in arrivals if each.status != 204}
         _truth(inspection, waiting, tried, journal, verdict)
     for sentence in _of_pauses(journal, arrivals):
@@ -155,15 +165,27 @@ def _arrival_times(arrivals: Sequence[Arrival]) -> Callable[[Expected], float]:
     return arrived_s
 
 
+def _bound_of_spared_s(job: Expected, arrived_s: float, journal: Journal, arrivals: Sequence[Arrival]) -> float:
+    """Adds the time for the other jobs of its destination, in all databases, that may go first."""
+    requests = [each for each in arrivals if each.destination == job.destination]
+    if per_s := INCIDENTS[job.destination].per_s:
+        # A refused job loses its place, so later jobs count too.
+        taken = sum(each.status == 204 and job.since_s <= each.began_s < arrived_s for each in requests)
+        return job.bound_s + taken / (_SHARE_OF_CAPACITY * per_s)
+    earlier = (each for each in journal.expected if each.destination == job.destination and each.since_s <= job.since_s)
+    tried = {(each.database, each.sequence) for each in requests if each.began_s < job.since_s}
+    untried = {(each.database, each.job) for each in earlier if each != job} - tried
+    return max(job.bound_s, _BEHIND_BAD_S) + _FOR_EACH_UNTRIED_S * len(untried)
+
+
 def _progress(each: Expected, until_s: float, journal: Journal, verdict: Verdict) -> None:
     waited_s = journal.running_s(each.since_s, until_s, (e for e in journal.excuses if e.concerns(each)))
-    bound_s = each.bound_s + (_PROBE_S if each.destination == "partial" else 0.0)
     verdict.awaited += 1
-    verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / bound_s))
-    if waited_s > bound_s:
+    verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / each.bound_s))
+    if waited_s > each.bound_s:
         verdict.late += 1
         after = _after(each, journal)
-        verdict.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {bound_s:.1f} s")
+        verdict.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {each.bound_s:.1f} s")
 
 
 def _truth(
@@ -208,7 +230,8 @@ def _of_pauses(journal: Journal, arrivals: Sequence[Arrival]) -> Iterator[str]:
 
 
 def _job(each: Expected) -> str:
-    return f"job {each.job} of {each.destination}" + (f" in {each.database}" if each.database else "")
+    what = f"{'healthy ' * each.is_spared}job {each.job} of {each.destination}"
+    return what + (f" in {each.database}" if each.database else "")
 
 
 def _after(each: Expected, journal: Journal) -> str:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
+from tests.stress.chaos.capacity import Capacity
 from tests.stress.chaos.incidents import HANGS, INCIDENTS, STEADY, STEADY_ENDPOINT, Incident
 from tests.stress.chaos.marks import mark
 
@@ -79,6 +80,8 @@ class Receiver:
         self._seed = seed
         self._hang_s = hang_s
         self._slow_s = slow_s
+        at_once = random.Random(f"{seed} capacity").random() < 0.5
+        self._capacities = {name: Capacity(it.per_s, at_once=at_once) for name, it in INCIDENTS.items() if it.per_s}
         self._answering: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
 
@@ -115,7 +118,7 @@ class Receiver:
         self._seen[job] += 1
         incident, database = self.broken.get(arrival.destination, (None, None))
         if incident is not None and database in {None, arrival.database}:
-            status, delay_s = (LATE, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
+            status, delay_s = self._during(incident, request.headers.get("Relay-Topic", ""))
         else:
             status, delay_s = self._rule(arrival, self._seen[job])
         answering = asyncio.create_task(self._accept(arrival, status, delay_s))
@@ -129,6 +132,14 @@ class Receiver:
         if status == 204:
             return web.Response(status=success_of(arrival.database))
         return web.Response(status=status, text=mark(arrival.database), headers=incident and incident.headers)
+
+    def _during(self, incident: Incident, topic: str) -> tuple[int, float]:
+        """The status and the delay of an answer during an incident."""
+        if capacity := self._capacities.get(incident.name):
+            return (204, capacity.answer_s) if capacity.takes(time.monotonic()) else (incident.answer, 0.0)
+        if incident.spares(topic):
+            return 204, 0.0
+        return (LATE, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
 
     def _payload(self, request: web.Request, body: bytes) -> bytes:
         """Takes the payload out of the body. A request of the wrong form gets one that no job has."""

@@ -172,5 +172,8 @@ def _tell(site: Site, faults: Faults) -> None:
     print(f"producers: {committed} transactions committed, {rolled_back} rolled back")
     print("operators:", ", ".join(f"{verb} {times}" for verb, times in sorted(site.operators.done.items())))
     print(f"replicas: lost leases {fleet.events('lease_lost')}, reclaimed {fleet.events('job_reclaimed')}")
+    for name in (each.name for each in site.installation.broken if each.burst):
+        statuses = [each.status for each in site.receiver.arrivals if each.destination == name]
+        print(f"{name}: {statuses.count(204)} of {len(statuses)} requests accepted")
     if isinstance(fleet, Runs):
         print("runs:", ", ".join(f"{why} {fleet.endings(why)}" for why in ("idle", "time_limit", "signal")))

@@ -66,6 +66,11 @@ def _destinations(installation: Installation, *, routed: bool) -> Groups:
     for each in installation.broken:
         if each.has_jobs and (routed or each.name != "unrouted"):
             found[each.name] = {"retry": retry} if each.answer is not None else {}
+        if each.bad_topic:
+            found[each.name] |= {"topics": [each.name, each.bad_topic]}
+        if each.per_s:
+            # A refused job must arrive without a remedy, so it is retried within half a second.
+            found[each.name] = {"retry": {"max_attempts": retry["max_attempts"], "base_s": 0.05, "cap_s": 0.5}}
     if "fatal" in found:
         found["fatal"] = {"permanent_statuses": [INCIDENTS["fatal"].answer]}
     return found

@@ -90,6 +90,8 @@ class Standing:
 
     async def _wait_and_inspect(self) -> None:
         seconds = min(_LONGEST_S, RECONNECT_S + max(each.canaries.bound_s for each in self._site.members))
+        if "bad_topic" in self._excuses:
+            seconds = _LONGEST_S  # the repair would otherwise free a starving job within its longer bound
         await self._until(lambda: False, seconds)
         self._journal.inspections.append(await self._site.operators.inspect())
 

@@ -72,6 +72,41 @@ def test_a_redriven_job_of_a_failing_destination_need_only_be_tried():
     assert (verdict.late, verdict.faults) == (0, [])
 
 
+def healthy(destination):
+    return JOB._replace(destination=destination, since_s=1.0, is_spared=True)
+
+
+@pytest.mark.parametrize(
+    ("incident", "is_spared", "late"), [("bad_topic", True, 1), ("bad_topic", False, 0), ("silent", True, 0)]
+)
+def test_a_healthy_job_has_no_excuse_from_the_incident_of_its_destination(incident, is_spared, late):
+    job = healthy("bad_topic")._replace(is_spared=is_spared)
+    assert verdict_on(Journal([job], [Excuse(0, 100, incident=incident)]), arrival(job, 101)).late == late
+
+
+@pytest.mark.parametrize(
+    ("inserted_s", "tried_s", "waited_s", "late"),
+    [(0, 2, 24.9, 0), (0, 2, 25.1, 1), (0, 0.5, 14.9, 0), (0, 0.5, 15.1, 1), (1.5, 2, 15.1, 1)],
+)
+def test_only_untried_jobs_ahead_of_a_healthy_one_add_to_its_bound(inserted_s, tried_s, waited_s, late):
+    job = healthy("bad_topic")
+    bad = [Expected("south", "bad_topic", id_, inserted_s, BOUND_S) for id_ in range(50)]
+    journal = Journal([*bad, job], [Excuse(0, destination="bad_topic", incident="bad_topic")])
+    refused = (arrival(each, tried_s, status=500) for each in bad)
+    assert verdict_on(journal, *refused, arrival(job, job.since_s + waited_s)).late == late
+
+
+@pytest.mark.parametrize(
+    ("status", "at_s", "waited_s", "late"),
+    [(204, 2, 19.9, 0), (204, 2, 20.1, 1), (429, 2, 10.1, 1), (204, 0.5, 10.1, 1), (204, 12, 10.1, 1)],
+)
+def test_only_what_a_small_receiver_takes_meanwhile_adds_to_the_bound(status, at_s, waited_s, late):
+    """At 0.7 of its capacity, 140 jobs take 10 s."""
+    job = healthy("small_receiver")
+    others = (arrival(job._replace(job=id_), at_s, status) for id_ in range(2, 142))
+    assert verdict_on(Journal([job]), *others, arrival(job, job.since_s + waited_s)).late == late
+
+
 @pytest.mark.parametrize(("job", "at_s", "ineffective"), [(8, 3, 1), (7, 3, 0), (8, 6, 0)])
 def test_a_pause_keeps_later_jobs_back_until_the_resume(job, at_s, ineffective):
     journal = Journal(pauses=[Pause("north", "steady", last_job=7, ended_s=5)])
