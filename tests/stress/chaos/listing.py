@@ -119,7 +119,11 @@ class Listing:
         end_s = time.monotonic() + PATIENCE_S
         while True:
             async with member.server.turn:
-                what = await missing()
+                try:
+                    what = await missing()
+                except errors.ConnectionTimeout:
+                    # A busy machine causes this. Giving up would leave a listed database that no oracle knows.
+                    what = "its server accepts no connection"
             if what is None:
                 return True
             if time.monotonic() > end_s:
