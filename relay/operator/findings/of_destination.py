@@ -144,8 +144,11 @@ class _Rule:
 
     def _is_full(self) -> bool:
         """Whether the replicas have learned a limit, and still deliver. Their tries to send more then fail at times."""
-        it = self._it
-        return bool(it.condition and it.condition.learned) and self._facts.age_s(it.failing_since) < LATE_S
+        it, condition = self._it, self._it.condition
+        return (
+            bool(condition and condition.learned and not condition.sifts)
+            and self._facts.age_s(it.failing_since) < LATE_S
+        )
 
     def _sends_untried(self) -> bool:
         """Whether jobs that were not tried yet are sent, as far as is known."""
@@ -155,7 +158,7 @@ class _Rule:
     def _delivers_others(self) -> bool:
         """Whether several jobs fail, and another was delivered lately, after they had begun to."""
         it, first, delivered_at = self._it, self._jobs.failing_since, self._topics.other_at
-        if first is None or not self._topics.topics:
+        if first is None or not self._topics.topics or self._is_full():
             return False
         if it.condition is not None and it.condition.sifts:
             # A delivery has reset this time, or a beat would have set it within seconds of the first failure.

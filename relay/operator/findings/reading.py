@@ -96,9 +96,10 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
 
 
 async def _failing_topics(database: Database, status: Status) -> dict[str, FailingTopics]:
-    if not (names := [each.name for each in status.destinations if each.retrying >= of_destination.SEVERAL]):
+    least = of_destination.SEVERAL
+    if not (names := [each.name for each in status.destinations if each.retrying + each.due >= least]):
         return {}
-    [rows] = await database.transact(("finding_topics", {"destinations": names}))
+    [rows] = await database.transact(("finding_topics", {"destinations": names, "least": least}))
     return {row.name: row.into(FailingTopics) for row in rows}
 
 

@@ -438,7 +438,7 @@ class FlowControl:
         self._extras_in_flight -= extra
 
     def _answered(self, now_s: float, took_s: float, *, closes: bool) -> None:
-        if self._learned.answered(now_s, took_s, self.in_flight if self._closed else None):
+        if self._learned.answered(now_s, took_s, self.in_flight if self._closed or self.sifts else None):
             self._follow_learned(now_s)
         if closes:
             self._close(now_s, took_s)
@@ -447,14 +447,14 @@ class FlowControl:
         self._answered_s = now_s
 
     def _close(self, now_s: float, took_s: float) -> None:
-        if not self.sifts and self.has_answered_lately(now_s - took_s):
-            # Otherwise another replica has caused the wait, and cuts its own limit.
-            if self._was_refused:
-                self._learned.stopped(now_s)
-                self._follow_learned(now_s)
-        else:
-            self._learned.restart(now_s)
+        if self.sifts:
             self._regrow(self.in_flight + 2)
+        elif not self.has_answered_lately(now_s - took_s):
+            self._learned.restart(now_s)
+            self._regrow(2)
+        elif self._was_refused:  # otherwise another replica has caused the wait, and cuts its own limit
+            self._learned.stopped(now_s)
+            self._follow_learned(now_s)
         self._closed, self._open_s, self._probing = True, 0.0, False
 
     def _regrow(self, window: int) -> None:

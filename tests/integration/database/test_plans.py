@@ -239,7 +239,7 @@ CASES = {
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
     "finding_jobs": given("finding_jobs", {**NAMED, "cap": 10, "running": True}, extra=400),
-    "finding_topics": given("finding_topics", {"destinations": ["backoff"]}, extra=400),
+    "finding_topics": given("finding_topics", {"destinations": ["backoff"], "least": 3}, extra=400),
     "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),

@@ -111,6 +111,7 @@ async def one_topic_fails_while_others_arrive(it):
     await it.start()
     await it.insert(12, topic="'order.broken'")
     await it.until("SELECT count(*) >= 12 FROM outbox.attempt")
+    await it.sql("UPDATE outbox.job SET run_at = now() WHERE id <= 10")
     await it.insert()
     finding = yield
     assert finding["cause"].startswith("other jobs arrive, but those of the topic order.broken fail")

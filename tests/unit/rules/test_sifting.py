@@ -78,6 +78,17 @@ def test_a_probe_that_gets_an_error_begins_sifting():
     assert (flow.state(1), flow.free(1), flow.free_for_retries(1)) == ("open", 1, 0)
 
 
+def test_a_learned_limit_ends_although_most_jobs_keep_failing():
+    flow = FlowControl(64)
+    for outcome, now_s in (("success", 0), ("failure", 0), ("success", 1), ("failure", 1), ("success", 2)):
+        attempt(flow, outcome, now_s, retry_after_s=1)
+    assert flow.learned(2)
+    now_s = 2.0
+    while (now_s := now_s + flow.next_change_s(now_s) + 0.01) < 120:
+        attempt(flow, "error", now_s)
+    assert not flow.is_paced
+
+
 def test_first_attempts_keep_their_place_while_retries_are_released():
     flow = opened_by("error")
     assert (flow.gives_up(0), flow.gives_up(0, retry=True)) == (False, True)

@@ -1,6 +1,6 @@
--- For each of the `destinations`, the topics of its jobs that wait for a retry, the most frequent first, and when it last
--- delivered a job of another topic. Both come from samples: 25 retries at each end of each range, and the newest
--- 1,000 jobs of all destinations.
+-- For each of the `destinations` that has at `least` so many retries, due or not: their topics, the most frequent first,
+-- and when it last delivered a job of another topic. Both come from samples: 25 retries at each end of each range, and
+-- the newest 1,000 jobs of all destinations.
 --
 -- locks   none.
 -- index   job_due; job_pkey, backwards from its end.
@@ -15,24 +15,24 @@ SELECT n.name, failing.topics,
        (SELECT max(d.at) FROM delivered d WHERE d.destination = n.name AND d.topic <> ALL (failing.topics)) AS other_at
   FROM unnest(%(destinations)s::text[]) AS n (name)
  CROSS JOIN LATERAL (
-       SELECT ARRAY(SELECT e.topic
-                      FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
-                     CROSS JOIN unnest('{t}'::boolean[]) AS kind (retries)
-                     CROSS JOIN LATERAL (
-                           (SELECT k.topic
-                              FROM outbox.job k
-                             WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
-                               AND (k.attempts > 0) = kind.retries
-                             ORDER BY k.run_at, k.id
-                             LIMIT 25)
-                            UNION ALL
-                           (SELECT k.topic
-                              FROM outbox.job k
-                             WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
-                               AND (k.attempts > 0) = kind.retries
-                             ORDER BY k.run_at DESC, k.id DESC
-                             LIMIT 25)) e
-                     GROUP BY e.topic
-                     ORDER BY count(*) DESC, e.topic) AS topics
-       OFFSET 0
+       SELECT array_agg(t.topic ORDER BY t.jobs DESC, t.topic) AS topics, sum(t.jobs) AS jobs
+         FROM (SELECT e.topic, count(*) AS jobs
+                 FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
+                CROSS JOIN unnest('{t}'::boolean[]) AS kind (retries)
+                CROSS JOIN LATERAL (
+                      (SELECT k.id, k.topic
+                         FROM outbox.job k
+                        WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                          AND (k.attempts > 0) = kind.retries
+                        ORDER BY k.run_at, k.id
+                        LIMIT 25)
+                       UNION
+                      (SELECT k.id, k.topic
+                         FROM outbox.job k
+                        WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
+                          AND (k.attempts > 0) = kind.retries
+                        ORDER BY k.run_at DESC, k.id DESC
+                        LIMIT 25)) e
+                GROUP BY e.topic) t
        ) failing
+ WHERE failing.jobs >= %(least)s
