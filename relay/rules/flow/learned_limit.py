@@ -44,7 +44,7 @@ _SHORTEST_LATENCY_S = 0.001
 # A cut is useless if the receiver gets less than this share of the most that it has taken. So many such cuts
 # in a row end the limit.
 _USELESS_BELOW, _USELESS_CUTS, _MOST_USELESS_CUTS = 0.6, 2, 8
-# Latencies within this factor count as the same. Otherwise chance would change the slots that a rate stands for.
+# A latency that has risen by less than this factor is ignored, or chance would give a rate more slots than it needs.
 _SAME_LATENCY = 1.5
 
 
@@ -205,7 +205,7 @@ class LearnedLimit:
             self.lift()
             return
         latency_s = min(since_cut.latency_s if stopped and self.value else this.latency_s, self.patience_s)
-        if self.value is None or not 1 / _SAME_LATENCY < latency_s / self._latency_s < _SAME_LATENCY:
+        if self.value is None or not self._latency_s < latency_s < _SAME_LATENCY * self._latency_s:
             self._latency_s = latency_s
         self._too_much_per_s = too_much_per_s
         self._rests_at = _RESTS_AT if self._rested_s > self._rest_s / 4 else _FIRST_RESTS_AT

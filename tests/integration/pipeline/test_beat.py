@@ -80,7 +80,7 @@ async def test_only_what_is_not_normal_is_published(connections: Database, conne
     await one.beat.step()
     published = await value(connection, state)
     error = published["mail"].pop("error")
-    assert published["mail"] == {}
+    assert published["mail"] == {"failures": 1}
     assert error.pop("at") == pytest.approx(now_epoch_s, abs=5)
     assert error == {"class": "status", "detail": "503 Service Unavailable", "trace_id": "0af7"}
     assert published["shop"]["breaker"] == "held"

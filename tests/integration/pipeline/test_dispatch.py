@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from relay.config.cross_checks import LEASE_MARGIN_S
+from relay.model.claim import Capacity
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
@@ -98,7 +99,7 @@ async def test_a_job_cut_off_before_it_is_sent_is_released() -> None:
         dispatcher.accept([job(1)])
         dispatcher.cut_off("")
         await harness.until(lambda: bool(harness.settled))
-        assert dispatcher.capacity("shop") == (3, 2)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
     assert released(harness, SHOP.deadline_s) == [1]
     assert dispatcher.bytes_held("shop") == 0
 
@@ -108,10 +109,10 @@ async def test_no_more_than_max_in_flight_jobs_run_at_once() -> None:
     jobs = [job(number) for number in range(1, 11)]
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
-        assert dispatcher.capacity("shop") == (3, 2)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
         dispatcher.accept(jobs)
         await harness.until(lambda: len(harness.running) == 3)
-        assert dispatcher.capacity("shop") == (0, 0)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
         assert dispatcher.bytes_held("shop") == 100
         for each in jobs:
             await harness.end(each)
@@ -158,7 +159,7 @@ async def test_first_attempts_pass_waiting_retries() -> None:
         dispatcher.accept(retries)
         await harness.until(lambda: len(harness.running) == 2)
         # One slot is free, and the waiting retries may not take it.
-        assert dispatcher.capacity("shop") == (1, 0)
+        assert dispatcher.capacity("shop") == Capacity(1, 0)
         dispatcher.accept([job(5)])
         await harness.until(lambda: set(harness.running) == {1, 2, 5})
         await harness.end(job(5))
@@ -217,7 +218,7 @@ async def test_a_retry_cut_off_frees_a_slot_for_retries() -> None:
         await harness.until(lambda: len(harness.running) == 2)
         dispatcher.cut_off("")
         await harness.until(lambda: len(harness.settled) == 2)
-        assert dispatcher.capacity("shop") == (3, 2)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
 
 
 async def test_a_job_whose_lease_is_too_short_is_released_unsent() -> None:
@@ -237,7 +238,7 @@ async def test_a_retry_after_releases_the_waiting_jobs() -> None:
         dispatcher.accept([job(number) for number in range(1, 6)])
         await harness.end(job(1), retry_after_s=60)
         assert released(harness) == [4, 5]
-        assert dispatcher.capacity("shop") == (0, 0)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
         # Requests that were sent before the answer finish normally.
         await harness.end(job(2))
         await harness.end(job(3))
@@ -250,10 +251,10 @@ async def test_claims_resume_when_a_retry_after_has_passed() -> None:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1)])
         await harness.end(job(1), retry_after_s=0.05)
-        assert dispatcher.capacity("shop") == (0, 0)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
         await harness.until(lambda: "shop" in harness.woken)
         # For the probe.
-        assert dispatcher.capacity("shop") == (1, 1)
+        assert dispatcher.capacity("shop") == Capacity(1, 1)
 
 
 @pytest.mark.parametrize(("chained", "chain"), [(0, True), (7, True), (8, False)])
@@ -281,23 +282,23 @@ async def test_a_limit_of_the_fleet_is_also_one_of_the_replica() -> None:
     harness = Harness(replace(SHOP, max_in_flight_total=2))
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
-        assert dispatcher.capacity("shop") == (2, 1)
+        assert dispatcher.capacity("shop") == Capacity(2, 1)
         harness.served.replace([replace(SHOP, max_in_flight_total=9)])
-        assert dispatcher.capacity("shop") == (3, 2)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
 
 
 async def test_nothing_is_claimed_without_a_share_of_the_rate() -> None:
     harness = Harness(replace(SHOP, rate_per_s_total=100))
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
-        assert dispatcher.capacity("shop") == (0, 0)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
         dispatcher.accept([job(1)])
         # Another replica may have a share.
         assert released(harness) == [1]
         dispatcher.queues["shop"].flow.share(Share(1e6, math.inf), 0.0)
         dispatcher.reconsider("shop")
         assert harness.woken == ["shop"]
-        assert dispatcher.capacity("shop") == (3, 2)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
 
 
 async def test_a_lane_blocked_by_a_dead_job_is_not_chained() -> None:
