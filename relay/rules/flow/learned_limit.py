@@ -44,7 +44,7 @@ _SHORTEST_LATENCY_S = 0.001
 # A cut is useless if the receiver gets less than this share of the most that it has taken. So many such cuts
 # in a row end the limit.
 _USELESS_BELOW, _USELESS_CUTS, _MOST_USELESS_CUTS = 0.6, 2, 8
-# A latency that has risen by less than this factor is ignored, or chance would give a rate more slots than it needs.
+# Latencies within this factor differ by chance. A cut takes the lower one, so that no rate has more slots than it needs.
 _SAME_LATENCY = 1.5
 
 
@@ -183,6 +183,8 @@ class LearnedLimit:
             self._usual_share += higher * min(0.1, this.count / _RECOVERS_IN)
             self._usual_s = min(self._usual_s, this.latency_s)
             if self.value is not None:
+                if _SAME_LATENCY * this.latency_s < self._latency_s:
+                    self._latency_s = this.latency_s  # the burst before the cut had to open connections
                 # If requests wait in a queue, their latency grows with the limit, and must not reach the deadline.
                 most = min(2.0, self.patience_s / this.latency_s / (1 - _FULL)) if is_calm else 1 + _STRAINED
                 self._set(now_s, min(most * self.value.per_s, self._grown(self.value.per_s, lasted_s)))
