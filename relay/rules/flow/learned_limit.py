@@ -26,7 +26,7 @@ KEPT_S = 60.0
 _PATIENCE = 1 / 3
 _FULL, _STRAINED = 0.2, 0.1
 _SHORTEST_ROUND_S = 0.25
-# A round is judged as if it had at least so many attempts; the second number applies once it has lasted a deadline.
+# A round is judged as if it had at least so many attempts; the second number applies after half a deadline.
 _ENOUGH, _FEW = 20, 5
 # The usual share of answers follows a higher one within about so many attempts.
 _RECOVERS_IN = 200
@@ -44,7 +44,7 @@ _SHORTEST_LATENCY_S = 0.001
 # A cut is useless if the receiver gets less than this share of the most that it has taken. So many such cuts
 # in a row end the limit.
 _USELESS_BELOW, _USELESS_CUTS, _MOST_USELESS_CUTS = 0.6, 2, 8
-# Latencies within this factor differ by chance. A cut takes the lower one, so that no rate has more slots than it needs.
+# Latencies within this factor differ by chance. A cut takes the lower one, so that no rate has too many slots.
 _SAME_LATENCY = 1.5
 
 

@@ -1,5 +1,7 @@
 """What flow control allows while a receiver answers, but fails the jobs."""
 
+import random
+
 import pytest
 
 from relay.rules.flow.flow_control import EXTRAS_PER_S, FAILURES_TO_OPEN, FlowControl
@@ -99,3 +101,26 @@ def test_an_endpoint_gets_no_probe_that_its_row_has_not_granted():
     assert (flow.free(1e6), flow.free_for_retries(1e6)) == (1, 0)
     flow.probe()
     assert flow.free_for_retries(1e6) == 1
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_history_stalls_a_destination_or_exceeds_its_slots(seed):
+    rng, flow, now_s, in_flight = random.Random(seed), FlowControl(8), 0.0, []
+    for step in range(2_000):
+        if step % 100 == 0:
+            weights = [rng.random() ** 3 for _ in range(4)]
+        retry = rng.random() < 0.3
+        if (flow.free_for_retries if retry else flow.free)(now_s) and rng.random() < 0.7:
+            in_flight.append((retry, flow.take(now_s, retry=retry), now_s))
+        elif in_flight:
+            now_s += rng.choice([0.0, 0.01, 0.3, 3.0])
+            retry, extra, began_s = in_flight.pop(rng.randrange(len(in_flight)))
+            [outcome] = rng.choices(["success", "error", "failure", "neutral"], weights)
+            wait_s = rng.choice([None, None, None, 1.0])
+            flow.finish(outcome, now_s, rng.random(), wait_s, retry=retry, extra=extra, took_s=now_s - began_s)
+        else:
+            wait_s = flow.next_change_s(now_s)
+            assert wait_s <= 75
+            now_s += wait_s + 1e-6
+            assert flow.free(now_s) > 0
+        assert len(in_flight) == flow.in_flight <= 8 - flow.free(now_s)
