@@ -2,7 +2,6 @@
 
 import logging
 import math
-from typing import Any
 
 from relay.model.delivery import AttemptResult, Failure
 from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FlowControl
@@ -32,7 +31,8 @@ class BreakerLog:
         failure, state = result.settlement.failure, flow.state(now_s)
         if state == "open" and not self._is_open and (flow.has_reopened or now_s - self._opened_s >= _QUIET_S):
             self._is_open, self._opened_s = True, now_s
-            event(logging.WARNING, "breaker_opened", destination=self._destination, **_cause(failure))
+            why, trace_id = _cause(failure)
+            event(logging.WARNING, "breaker_opened", destination=self._destination, trace_id=trace_id, why=why)
         elif state == "closed" and self._is_open:
             self._is_open = False
             event(logging.INFO, "breaker_closed", destination=self._destination)
@@ -58,9 +58,16 @@ class BreakerLog:
         errors = self._errors[database] = self._errors.get(database, 0) + 1
         if errors >= FAILURES_TO_OPEN and database in self._passed and database not in self._logged:
             self._logged.add(database)
-            about: dict[str, Any] = {"database": database, "destination": self._destination}
-            event(logging.WARNING, "database_breaker_opened", **about, **_cause(failure))
+            why, trace_id = _cause(failure)
+            event(
+                logging.WARNING,
+                "database_breaker_opened",
+                database=database,
+                destination=self._destination,
+                trace_id=trace_id,
+                why=why,
+            )
 
 
-def _cause(failure: Failure | None) -> dict[str, Any]:
-    return {"trace_id": failure.trace_id if failure else None, "why": failure.detail if failure else None}
+def _cause(failure: Failure | None) -> tuple[str | None, str | None]:
+    return (failure.detail, failure.trace_id) if failure else (None, None)

@@ -304,21 +304,18 @@ INSTRUMENTS = (
     ),
     _slots("relay.slots.used", "Requests in flight.", lambda s: s.used),
     _slots("relay.slots.limit", "Maximum number of requests in flight: max_in_flight.", lambda s: s.limit),
-    Instrument(
-        kind="gauge",
-        name="relay.slots.learned",
-        unit="{slot}",
-        labels=_DESTINATION,
-        meaning="Requests that this replica sends at once to a full receiver; absent while it has learned no limit.",
-        values=lambda s: [((each.destination,), each.learned.at_once) for each in s.slots() if each.learned],
+    _slots(
+        "relay.slots.learned",
+        "Requests that this replica sends at once to a full receiver; max_in_flight while it has learned no limit.",
+        lambda s: s.learned.at_once if s.learned else s.limit,
     ),
     Instrument(
         kind="gauge",
         name="relay.rate.learned",
         unit="{request}",
         labels=_DESTINATION,
-        meaning="Requests that this replica sends in a second to a full receiver; absent likewise.",
-        values=lambda s: [((each.destination,), each.learned.per_s) for each in s.slots() if each.learned],
+        meaning="Requests that this replica sends in a second to a full receiver; 0 while it has learned no limit.",
+        values=lambda s: [((each.destination,), each.learned.per_s if each.learned else 0) for each in s.slots()],
     ),
     Instrument(
         kind="gauge",

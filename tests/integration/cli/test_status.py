@@ -15,6 +15,8 @@ NORMAL = {
     "error": None,
     "limit": None,
     "asleep": False,
+    "sifts": False,
+    "learned": None,
 }
 
 

@@ -336,10 +336,12 @@ async def transaction_is_forgotten(it):
     await it.start()
     other = await it.stack.enter_async_context(connected(it.dsn))
     await other.execute("BEGIN; SELECT pg_current_xact_id()")
-    await execute(it.dsn, *DEAD_ROWS)
+    # No transaction keeps autovacuum from removing rows that were rolled back.
+    await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
     await it.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
     await it.sql((yield)["remedy"].partition("run ")[2])
     await other.close()
+    await execute(it.dsn, "ALTER TABLE outbox.job RESET (autovacuum_enabled)", "VACUUM outbox.job")
 
 
 @way("pending", "table_aged")
