@@ -63,7 +63,7 @@ async def test_a_new_job_that_has_failed_by_chance_gets_a_probe_before_older_bad
 ):
     shop()
     await insert(connection, bad=200, good=1)
-    await connection.execute("UPDATE outbox.job SET attempts = 1")
+    await connection.execute("UPDATE outbox.job SET attempts = 1, claims = 1")
     await installation.start()
 
     await until(connection, GOOD_ARE_DONE)
