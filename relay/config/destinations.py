@@ -29,7 +29,7 @@ from relay.config.value_types import (
     Url,
     matching,
 )
-from relay.model.destination import AuthStyle, Method
+from relay.model.destination import DEFAULT_DEADLINE_S, AuthStyle, Method
 
 
 class Retry(Section):
@@ -74,7 +74,7 @@ class KeepSection(Section):
 class Defaults(Section):
     """Values that every destination inherits, key by key; `retry`, `retention`, `tls` and `headers` are merged."""
 
-    deadline_s: Seconds = 15.0
+    deadline_s: Seconds = DEFAULT_DEADLINE_S
     """Time limit for a whole attempt: DNS, connect, TLS, sending the request and receiving the response. Time
     that a new connection waits for the replica's CPU does not count."""
     connect_timeout_s: Seconds = 5.0

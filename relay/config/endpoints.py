@@ -23,7 +23,7 @@ from relay.config.value_types import (
     TopicHeaderName,
     matching,
 )
-from relay.model.destination import Revealed
+from relay.model.destination import DEFAULT_DEADLINE_S, Revealed
 
 _DAY_S = 86_400.0
 
@@ -115,7 +115,7 @@ class EndpointsSection(Section):
     """States that the proxy refuses forbidden addresses itself. It then gets the names of hosts, and `egress` applies
     only to URLs with an address."""
     tls: EndpointTls = EndpointTls()
-    deadline_s: Seconds = 15.0
+    deadline_s: Seconds = DEFAULT_DEADLINE_S
     """Time limit for a whole attempt. Time that a new connection waits for the replica's CPU does not count."""
     connect_timeout_s: Seconds = 5.0
     """Time limit for DNS, connect and TLS, within `deadline_s`."""

@@ -18,6 +18,7 @@ Revealed = Literal["trace_context", "headers", "sequence"]
 
 #: In a `key_suffix` or a path, it stands for the name of the job's database.
 DATABASE_FIELD = "{database}"
+DEFAULT_DEADLINE_S = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +214,7 @@ class Destination:
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     auth: Auth | None = None
     withheld: tuple[str, ...] = field(default=(), repr=False)
-    deadline_s: float = 15.0
+    deadline_s: float = DEFAULT_DEADLINE_S
     connect_timeout_s: float = 5.0
     connection_max_age_s: float = 60.0
     max_in_flight: int = 64

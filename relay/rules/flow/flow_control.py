@@ -21,8 +21,10 @@ other. A job that is not started uses up no attempt. It tells three causes of fa
 After an outage the window is 2, and grows by one with every answer, up to `max_in_flight`. So a receiver that recovers
 gets 1, 2, 4, 8 … requests at once.
 
-An attempt that ends in another state than closed, and is not the probe, changes nothing, except that a longer
-Retry-After extends the wait. The exception is sifting.
+Refusals come sooner than answers, so a full receiver can seem to refuse ten requests in a row. Two rules keep that
+from costing time. The slot of a failure stays unused until the next answer, while other attempts are in flight. And if
+one of those succeeds after the breaker has opened, the probe follows without a wait. Any other attempt that ends in
+another state than closed changes nothing, except that a longer Retry-After extends the wait.
 
 **Sifting.** While one of the last three attempts has ended with an error, the receiver is up, and may take other jobs.
 So the states open and half_open also allow five *extra* first attempts a second, and any success closes the breaker.
@@ -46,7 +48,7 @@ import math
 from typing import Literal
 
 from relay.model.delivery import Answer, ErrorClass, Result, Signal
-from relay.model.destination import Learned
+from relay.model.destination import DEFAULT_DEADLINE_S, Learned
 from relay.rules.backoff import doubled_s
 from relay.rules.flow.fleet_rate_limit import Share
 from relay.rules.flow.learned_limit import LearnedLimit
@@ -103,7 +105,7 @@ class FlowControl:
         rate_per_s: float | None = None,
         retry_after_cap_s: float = 86_400.0,
         *,
-        deadline_s: float = 15.0,
+        deadline_s: float = DEFAULT_DEADLINE_S,
         plans_probes: bool = True,
     ) -> None:
         """`rate_per_s` allows bursts of one second's worth, at least 1 and at most `max_in_flight` jobs.
@@ -131,7 +133,8 @@ class FlowControl:
         # Whether an attempt has failed since the last success in the state closed.
         self._was_refused = False
         self._open_s = 0.0
-        self._until_s = -math.inf
+        # When the wait ends, and when the Retry-After does, which may be sooner.
+        self._until_s = self._asked_until_s = -math.inf
         self._waiting: Literal["open", "held"] = "open"
         #: When the last wait began.
         self.since_s = -math.inf
@@ -142,6 +145,8 @@ class FlowControl:
         #: When an attempt last ended, or began as the only one.
         self.moved_s = -math.inf
         self._slow = False
+        # The slots of the failures since the last answer. They return when no attempt is left in flight.
+        self._withheld = 0
         self._short_until_s = -math.inf
         self._short_window = 0
 
@@ -152,7 +157,7 @@ class FlowControl:
         retry_after_cap_s: float,
         now_s: float,
         *,
-        deadline_s: float = 15.0,
+        deadline_s: float = DEFAULT_DEADLINE_S,
     ) -> None:
         """Applies new limits, and keeps the state. Jobs in flight beyond them finish. A lower cap ends a hold."""
         full = self._regrown == self._max_in_flight
@@ -356,6 +361,8 @@ class FlowControl:
             self._answered(now_s, took_s, closes=not self._closed and (probe or self.sifts))
             if self._closed:
                 self.failures, self._failures_since_error, self._was_refused = 0, math.inf, False
+            elif self.state(now_s) == "open":
+                self._open_s, self._until_s = 0.0, min(self._until_s, max(now_s, self._asked_until_s))
         elif outcome == "error":
             self._answered(now_s, took_s, closes=False)
             if self.state(now_s) != "held":
@@ -364,6 +371,7 @@ class FlowControl:
         elif outcome in {"failure", "outage"}:
             self._learned.refused()
             self._was_refused = True
+            self._withheld += self.in_flight > 0
             self._failures_since_error += 1 if outcome == "failure" else math.inf
             self._failed(now_s, rng, opens=probe or (self._closed and outcome == "outage"))
             self.hold(now_s, retry_after_s or 0.0)
@@ -376,6 +384,7 @@ class FlowControl:
         Another replica may have got the request earlier, at `since_s`.
         """
         wait_s, since_s = min(wait_s, self._retry_after_cap_s), min(since_s, now_s)
+        self._asked_until_s = max(self._asked_until_s, now_s + wait_s)
         if (
             wait_s > 0.0
             and since_s >= self._resumed_s
@@ -416,7 +425,7 @@ class FlowControl:
             self._follow_learned(now_s)
             self._regrow(self._max_in_flight)
         if self._closed:
-            slots = self._window - self.in_flight
+            slots = self._window - self.in_flight - self._withheld
         else:
             extras = min(self._extras.whole(now_s), 1) if self.sifts else 0
             slots = min(self._has_probe(now_s) + extras, self._max_in_flight - self.in_flight)
@@ -436,6 +445,8 @@ class FlowControl:
         self.in_flight -= 1
         self._retries_in_flight -= retry
         self._extras_in_flight -= extra
+        if not self.in_flight:
+            self._withheld = 0
 
     def _answered(self, now_s: float, took_s: float, *, closes: bool) -> None:
         if self._learned.answered(now_s, took_s, self.in_flight if self._closed or self.sifts else None):
@@ -444,7 +455,7 @@ class FlowControl:
             self._close(now_s, took_s)
         elif self._closed and self._regrown < self._max_in_flight and took_s <= self._learned.patience_s:
             self._regrow(self._regrown + 1)
-        self._answered_s = now_s
+        self._answered_s, self._withheld = now_s, 0
 
     def _close(self, now_s: float, took_s: float) -> None:
         if self.sifts:
@@ -453,7 +464,7 @@ class FlowControl:
             self._learned.restart(now_s)
             self._regrow(2)
         elif self._was_refused:  # otherwise another replica has caused the wait, and cuts its own limit
-            self._learned.stopped(now_s)
+            self._learned.stopped(now_s, now_s - took_s - self.since_s, asked=self._waiting == "held")
             self._follow_learned(now_s)
         self._closed, self._open_s, self._probing = True, 0.0, False
 

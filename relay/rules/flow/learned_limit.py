@@ -3,7 +3,7 @@
 **The sign.** Attempts are judged in rounds, and only at an answer, since a receiver that gives none is down and not
 full. A round has *lost* the attempts that were refused or not answered. If its answers took more than a third of the
 deadline on average, it has lost a corresponding share of those too. The receiver is full if a round loses a fifth, or
-if it stops all requests for a moment, with a Retry-After or by opening the breaker.
+if it stops all requests for a moment with a Retry-After.
 
 **The cut.** The limit then becomes a little less than what the receiver has taken: as many requests a second, and as
 many at once.
@@ -30,14 +30,15 @@ _SHORTEST_ROUND_S = 0.25
 _ENOUGH, _FEW = 20, 5
 # The usual share of answers follows a higher one within about so many attempts.
 _RECOVERS_IN = 200
+_LOWEST_USUAL_SHARE = 0.5
 _CUT_TO = 0.9
 # One cut leaves a quarter of the rate, or this rate if that is less. So a few failures slow no receiver for long.
 _DEEPEST_CUT, _QUICK_RATE_PER_S = 0.25, 5.0
 _LOWEST_RATE_PER_S = 0.1
 # A limit that has rested before it was too much is known more exactly than one that was still growing quickly.
 _RESTS_AT, _FIRST_RESTS_AT = 0.92, 0.83
-# The rest lasts at least so many rounds and requests, and after a stop so many seconds.
-_REST_ROUNDS, _REST_REQUESTS, _REST_AFTER_STOP_S = 10, 60, 20.0
+# The rest lasts at least so many rounds. Up to a limit, it also lasts so many requests, and so many times the stop.
+_REST_ROUNDS, _REST_REQUESTS, _REST_STOPS, _LONGEST_REST_S = 10, 120, 20, 20.0
 # The rate has this much room beyond what the slots allow, so that a receiver with few workers has each one busy.
 _AT_ONCE_SHARE = 0.8
 _SHORTEST_LATENCY_S = 0.001
@@ -95,6 +96,8 @@ class LearnedLimit:
         self._rest_s = self._rested_s = 0.0
         self._best_per_s = 0.0
         self._useless_cuts, self._most_useless_cuts = 0, _USELESS_CUTS
+        # The rounds that have caused the useless cuts.
+        self._cut_rounds = _Attempts(math.inf)
 
     def configure(self, max_in_flight: int, deadline_s: float) -> None:
         """Applies new settings of the destination."""
@@ -139,12 +142,17 @@ class LearnedLimit:
         self._judge(now_s, in_flight)
         return self.value is not before
 
-    def stopped(self, now_s: float) -> None:
-        """Cuts the limit after a brief stop of all requests. It follows the call of `answered` for the probe."""
+    def stopped(self, now_s: float, for_s: float, *, asked: bool) -> None:
+        """Judges a brief stop of all requests, which the receiver has `asked` for or the breaker has caused.
+
+        It follows the call of `answered` for the probe.
+        """
         this = self._end_round(now_s)
         if self._lost(this) > _FULL * max(this.count, _ENOUGH):
             self._usual_share = 1.0
-        self._cut(now_s, this, (self._since_cut if self.value else this).per_s(now_s), stopped=True)
+        elif not asked and this.refusals <= _FULL * this.count:
+            return  # a few refusals came in a row by chance
+        self._cut(now_s, this, (self._since_cut if self.value else this).per_s(now_s), stop_s=for_s)
 
     def restart(self, now_s: float) -> None:
         """Ignores the attempts of an outage, which say nothing about load."""
@@ -170,12 +178,15 @@ class LearnedLimit:
         this = self._round
         lost, lasted_s = self._lost(this), now_s - this.began_s
         # Refusals come sooner than answers, so the attempts in flight count as usual ones.
-        enough = max(in_flight, _ENOUGH if lasted_s < self._deadline_s / 2 else _FEW)
+        sent = in_flight if self.value else min(in_flight + this.count, self._max_in_flight)
+        enough = max(sent, _ENOUGH if lasted_s < self._deadline_s / 2 else _FEW)
         is_calm = lost <= _STRAINED * this.count
         if lost > _FULL * max(this.count, enough):
             self._end_round(now_s)
-            self._usual_share, self._usual_s = 1.0, 0.0
-            self._cut(now_s, this, this.per_s(now_s), stopped=False)
+            self._usual_share = 1.0
+            if this.latency_s > self.patience_s:
+                self._usual_s = 0.0
+            self._cut(now_s, this, this.per_s(now_s))
             self._earlier = in_flight
         elif is_calm or this.count >= enough:
             self._end_round(now_s)
@@ -194,14 +205,19 @@ class LearnedLimit:
         self._since_cut.add(this)
         return this
 
-    def _cut(self, now_s: float, this: _Attempts, taken_per_s: float, *, stopped: bool) -> None:
+    def _cut(self, now_s: float, this: _Attempts, taken_per_s: float, *, stop_s: float | None = None) -> None:
+        stopped = stop_s is not None
         since_cut, self._since_cut = self._since_cut, _Attempts(now_s)
         too_much_per_s = self.value.per_s if self.value else math.inf
         self._best_per_s = max(self._best_per_s, taken_per_s)
         is_useless = (too_much_per_s if stopped else taken_per_s) < _USELESS_BELOW * self._best_per_s
+        if not self._useless_cuts:
+            self._cut_rounds = _Attempts(now_s)
+        self._cut_rounds.add(this)
         self._useless_cuts = self._useless_cuts + 1 if is_useless else 0
         if self._useless_cuts >= self._most_useless_cuts:
-            self._usual_share, self._usual_s = since_cut.answers / since_cut.count, since_cut.latency_s
+            self._usual_share = max(_LOWEST_USUAL_SHARE, self._cut_rounds.answers / self._cut_rounds.count)
+            self._usual_s = since_cut.latency_s
             # Other replicas may have taken this one's part of a full receiver. So each such end needs more evidence.
             self._most_useless_cuts = min(self._most_useless_cuts + 1, _MOST_USELESS_CUTS)
             self.lift()
@@ -218,7 +234,7 @@ class LearnedLimit:
         per_s = max(per_s, least_per_s, _LOWEST_RATE_PER_S)
         self._set(now_s, per_s)
         round_s = max(_SHORTEST_ROUND_S, self._latency_s)
-        rest_s = _REST_AFTER_STOP_S if stopped else min(_REST_REQUESTS / per_s, _REST_AFTER_STOP_S)
+        rest_s = min(max(_REST_REQUESTS / per_s, _REST_STOPS * (stop_s or 0.0)), _LONGEST_REST_S)
         self._rest_s, self._rested_s = max(rest_s, _REST_ROUNDS * round_s), 0.0
 
     def _grown(self, per_s: float, lasted_s: float) -> float:

@@ -1,5 +1,6 @@
 """Drives the flow control of replicas with an endless backlog against model receivers, on a simulated clock."""
 
+import bisect
 import heapq
 import itertools
 import math
@@ -131,10 +132,15 @@ class Result:
 
 
 class Simulation:
-    """`retry_after_s` goes with each refusal. A claim takes 5 ms, and brings the jobs for all free slots."""
+    """`retry_after_s` goes with each refusal. A claim takes 5 ms, and brings the jobs for all free slots.
 
-    def __init__(self, receiver, *, replicas=1, retry_after_s=None, seed=1, max_in_flight=64):
+    On a busy machine, a replica stalls for `stall_s` on average, for a third of its time. It then reads all answers
+    and sends all requests at once.
+    """
+
+    def __init__(self, receiver, *, replicas=1, retry_after_s=None, seed=1, max_in_flight=64, stall_s=0.0):
         self._receiver, self._retry_after_s = receiver, retry_after_s
+        self._stall_s, self._stalls = stall_s, {}
         self._rng = random.Random(seed)
         self._events, self._serials = [], itertools.count()
         self._now_s = 0.0
@@ -156,7 +162,19 @@ class Simulation:
     def _later(self, wait_s, event):
         heapq.heappush(self._events, (self._now_s + wait_s, next(self._serials), event))
 
+    def _unless_stalled(self, flow, wait_s):
+        """Returns `wait_s`, or the time until the end of a stall in which it would end."""
+        if not self._stall_s:
+            return wait_s
+        stalls, at_s = self._stalls.setdefault(flow, [(0.0, 0.0)]), self._now_s + wait_s
+        while stalls[-1][1] <= at_s:
+            begins_s = stalls[-1][1] + self._rng.expovariate(0.5 / self._stall_s)
+            stalls.append((begins_s, begins_s + self._rng.expovariate(1 / self._stall_s)))
+        begins_s, ends_s = stalls[bisect.bisect(stalls, at_s, key=lambda stall: stall[1])]
+        return ends_s - self._now_s if begins_s <= at_s else wait_s
+
     def _plan(self, flow, wait_s):
+        wait_s = self._unless_stalled(flow, wait_s)
         if self._now_s + wait_s < self._planned_s.get(flow, math.inf):
             self._planned_s[flow] = self._now_s + wait_s
             self._later(wait_s, partial(self._start, flow))
@@ -177,7 +195,7 @@ class Simulation:
     def _arrive(self, flow, sent_s, extra):
         status, takes_s = self._receiver.handle(self._now_s, self._rng)
         status, takes_s = (status, takes_s + 0.0005) if takes_s < DEADLINE_S else (None, DEADLINE_S)
-        self._later(takes_s, partial(self._end, flow, sent_s, extra, status))
+        self._later(self._unless_stalled(flow, takes_s), partial(self._end, flow, sent_s, extra, status))
 
     def _end(self, flow, sent_s, extra, status):
         outcome = "failure" if status is None else signal(Answer(status, {}, b""))

@@ -124,6 +124,37 @@ def test_the_probe_waits_until_older_attempts_have_ended() -> None:
     assert (flow.state(1), flow.free(1)) == ("half_open", 1)
 
 
+def test_the_slot_of_a_failure_waits_for_the_next_answer_or_for_the_last_attempt() -> None:
+    flow = FlowControl(4)
+    take(flow, 4, 0)
+    free = []
+    for outcome in ("failure", "success", "failure", "failure"):
+        flow.finish(outcome, 0, 0.0)
+        free.append(flow.free(0))
+    assert free == [0, 2, 2, 4]
+
+
+def test_the_probe_follows_without_a_wait_if_an_older_attempt_succeeds() -> None:
+    flow = FlowControl(64)
+    take(flow, FAILURES_TO_OPEN + 1, 0)
+    for _ in range(FAILURES_TO_OPEN):
+        flow.finish("failure", 0, 0.0)
+    flow.finish("success", 0.1, 0.0)
+    assert (flow.state(0.1), flow.free(0.1)) == ("half_open", 1)
+    attempt(flow, "failure", 0.1)
+    assert flow.wait_s(0.1) == pytest.approx(FIRST_OPEN_S)
+
+
+def test_an_older_attempt_that_succeeds_does_not_end_a_retry_after() -> None:
+    flow = FlowControl(64)
+    take(flow, FAILURES_TO_OPEN + 1, 0)
+    for _ in range(FAILURES_TO_OPEN - 1):
+        flow.finish("failure", 0, 0.0)
+    flow.finish("failure", 0, 0.0, 0.5)
+    flow.finish("success", 0.1, 0.0)
+    assert (flow.free(0.4), flow.free(0.5)) == (0, 1)
+
+
 def test_after_a_successful_probe_each_success_widens_the_window() -> None:
     flow = opened(max_in_flight=6)
     free = []
