@@ -17,6 +17,11 @@ def some_of(names: Sequence[str], most: int = 10) -> str:
     return ", ".join(names[:most]) + (f" and {len(names) - most:,} more" if names[most:] else "")
 
 
+def named_topics(topics: Sequence[str]) -> str:
+    """Returns `the topic order.paid`, or `the topics a, b, c and 2 more`."""
+    return f"the topic{'s' * (len(topics) > 1)} {some_of(topics, most=3)}"
+
+
 def by_name(counts: Mapping[str, int]) -> str:
     """Returns counts as `billing 2, search 1`."""
     return ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))

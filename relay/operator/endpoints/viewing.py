@@ -29,7 +29,8 @@ class Endpoint:
     is the first dead job that blocks its entity. `filter` is null if the stored one is invalid. `filter_text` has it
     as JSON text in either case, for clients whose parser rounds numbers. If the relay has disabled it, it still gets
     new jobs until `collects_until`. While it `sifts`, it fails, but gets its untried jobs unless a crowd fails. While
-    it is full, `learned` is what each replica sends to it.
+    it is full, `learned` is what each replica sends to it. `retried_topics` are the topics of its next retries, the
+    most frequent first.
     """
 
     name: str
@@ -61,6 +62,7 @@ class Endpoint:
     why: str
     sifts: bool
     learned: Learned | None
+    retried_topics: list[str]
 
 
 _Shown = TypeVar("_Shown", bound=Endpoint)

@@ -12,7 +12,7 @@ from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from relay.rules.diagnosis.ping_advice import remedy_for
 from relay.rules.flow.fleet_rate_limit import ALIVE_S, first_request_s
 from relay.text.commands import shell_word
-from relay.text.counts import counted, some_of
+from relay.text.counts import counted, named_topics, some_of
 from relay.text.times import duration, instant
 
 #: A due job starts within seconds, and a first retry succeeds as soon. Sleep adds the time between two visits.
@@ -128,7 +128,7 @@ class _Rule:
         error = it.last_error.detail if it.last_error else row.failing_why if row else None
         cause = f"its attempts fail ({error or obstacle(it.condition) or 'with an unknown error'})"
         if self._topics.topics and it.last_error and it.last_error.error_class == "status" and self._sends_untried():
-            cause += f", so far for {self._named_topics()}"
+            cause += f", so far for {named_topics(self._topics.topics)}"
         then = self._retry_now()
         remedy = f"{remedy_for(it.last_error or error)}; test it with `relay ping {self._name}`"
         return self._found(
@@ -167,10 +167,6 @@ class _Rule:
         is_recent = delivered_at is not None and delivered_at > first and self._facts.age_s(delivered_at) < STUCK_S
         return is_recent and self._sends_untried()
 
-    def _named_topics(self) -> str:
-        topics = self._topics.topics
-        return f"the topic{'s' * (len(topics) > 1)} {some_of(topics, most=3)}"
-
     def _is_more_than_a_retry(self) -> bool:
         it, condition = self._it, self._it.condition
         has_delivered = it.done_per_s > 0 or (it.last_hour is not None and it.last_hour.success_ratio > 0)
@@ -204,7 +200,8 @@ class _Rule:
         lasts_s = LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S
         is_lasting = self._facts.age_s(jobs.failing_since) >= lasts_s
         if self._delivers_others() and (is_frequent or is_lasting or self._has_stopped()):
-            cause = f"other jobs arrive, but those of {self._named_topics()} fail, such as job {jobs.failing_id}"
+            topics = named_topics(self._topics.topics)
+            cause = f"other jobs arrive, but those of {topics} fail, such as job {jobs.failing_id}"
         elif is_frequent:
             cause = f"in the last 5 minutes {100 * share:.0f} % of its attempts failed, as for job {jobs.failing_id}"
         elif is_lasting and not self._is_full():

@@ -9,7 +9,10 @@ from relay.text.sentences import Advice
 
 # Fewer tenants can fail together by chance. The alert RelayEndpointsFailing has the same rule as `outage`.
 _FEWEST_TENANTS = 5
-_ADVICE = "check the DNS, firewall, proxy and certificates of the replicas"
+_ADVICE = (
+    "`relay endpoint list --state failing` has their errors; if they answer, compare the jobs that they refuse with "
+    "earlier ones, and otherwise check the DNS, firewall, proxy and certificates of the replicas"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,13 @@
 """Explains in one sentence why the deliveries of an endpoint wait. Its tenant may read it. Times are the database's."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
 from relay.model.destination import Learned
 from relay.model.endpoint import EndpointState
 from relay.rules.diagnosis.destination_condition import allowance
+from relay.text.counts import named_topics
 from relay.text.times import instant
 
 _BRIEF_S = 10.0
@@ -18,7 +20,7 @@ class EndpointCondition:
     It is not `sealed` while a change made in SQL waits for a replica. `first_run_at` is the earliest due time of its
     pending jobs, and `blocking_job` the first dead job that blocks its entity. A disabled endpoint still gets new jobs
     until `collects_until`. While it `sifts`, it gets first attempts between its probes. `learned` is the limit that one
-    replica has lately learned for it.
+    replica has lately learned for it. `retried_topics` are those of the jobs that have failed and are tried next.
     """
 
     state: EndpointState
@@ -37,6 +39,7 @@ class EndpointCondition:
     collects_until: datetime | None = None
     sifts: bool = False
     learned: Learned | None = None
+    retried_topics: Sequence[str] = ()
 
 
 def next_try_at(endpoint: EndpointCondition) -> datetime | None:
@@ -85,7 +88,10 @@ def why(endpoint: EndpointCondition) -> str:
     at = next_try_at(endpoint)
     if at is None:
         return "nothing waits"
-    return "jobs are due, and are sent in turn" if at <= endpoint.now else f"the next job is due at {instant(at)}"
+    due = "jobs are due, and are sent in turn" if at <= endpoint.now else f"the next job is due at {instant(at)}"
+    if topics := endpoint.retried_topics:
+        return f"{due}; jobs of {named_topics(topics)} have failed, and those of other entities do not wait for them"
+    return due
 
 
 def _failing(endpoint: EndpointCondition) -> str:
@@ -94,4 +100,6 @@ def _failing(endpoint: EndpointCondition) -> str:
     at = next_try_at(endpoint)
     when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {instant(at)}"
     untried = ", and jobs that were not tried yet may be sent sooner" if endpoint.sifts else ""
-    return f"has been failing{since}{reason}; the next try is {when}{untried}"
+    retried = endpoint.retried_topics
+    topics = f", so far for {named_topics(retried)}" if endpoint.sifts and retried else ""
+    return f"has been failing{since}{reason}{topics}; the next try is {when}{untried}"

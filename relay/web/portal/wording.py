@@ -14,7 +14,7 @@ from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, Endpo
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.diagnosis import destination_condition
-from relay.text.counts import counted
+from relay.text.counts import counted, named_topics
 from relay.text.times import duration
 
 
@@ -80,6 +80,11 @@ def endpoint_label(endpoint: Endpoint) -> Label:
     if endpoint.fault or endpoint.failing_since:
         return Label("Failing", "bad")
     return Label("Active", "good") if endpoint.blocking_job is None else Label("Needs attention", "warn")
+
+
+def retried(endpoint: Endpoint) -> str:
+    """Returns which events have failed and are tried again."""
+    return f"events of {named_topics(endpoint.retried_topics)}"
 
 
 def allowance(endpoint: Endpoint) -> str | None:

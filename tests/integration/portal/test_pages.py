@@ -131,6 +131,12 @@ async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, 
         assert [each for each in (str(FIRST_ID)[:8], "0badcafe", "10.1.2.3", "ab" * 16) if each in page.text] == []
 
 
+async def test_an_endpoint_that_fails_some_events_names_their_type(acme, customer, connection):
+    name = await added(acme)
+    await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
+    assert "Some events of the topic order.shipped have failed" in await customer.read(f"/endpoints/{name}")
+
+
 async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(acme, customer, connection):
     name = await added(acme)
     await job(connection, "acme", {"run_at": "now() + interval '90 min'"})

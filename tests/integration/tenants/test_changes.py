@@ -142,6 +142,22 @@ async def test_an_endpoint_says_what_its_jobs_wait_for(acme: Scope, connection: 
     assert ("until it is resumed" in paused.why, paused.next_try_at) == (True, None)
 
 
+async def test_an_endpoint_that_fails_some_jobs_names_their_topics(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
+    await job(connection, "acme")
+    assert "jobs of the topic order.shipped have failed, and those of other" in (await shown_why(acme, name))
+    await connection.execute(
+        "UPDATE outbox.endpoint SET failing_since = now(), failing_why = 'HTTP 500', probing = true,"
+        " sifts_until = now() + interval '1 h'"
+    )
+    assert "(HTTP 500), so far for the topic order.shipped;" in await shown_why(acme, name)
+
+
+async def shown_why(scope, name):
+    return (await viewing.show(scope, name, with_url=False)).why
+
+
 async def test_a_deleted_endpoint_is_not_found(acme: Scope) -> None:
     name = await added(acme)
     await changes.delete(acme, name)

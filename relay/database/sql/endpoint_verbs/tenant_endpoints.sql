@@ -1,4 +1,5 @@
 -- The endpoints of a tenant, or the one with `name`, and what their jobs wait for. The counts stop at `cap`.
+-- `retried_topics` are those of the next 25 retries of each priority, the most frequent first.
 --
 -- Blocked jobs are only in job_lane, and unordered ones only in job_due, so `waiting` reads both. Each subquery states
 -- the order of its index, and BETWEEN keeps job_pkey out of its plan; see claim.sql.
@@ -26,6 +27,18 @@ SELECT e.name, e.tenant, e.origin, e.description, e.topics, e.filter::text, e.on
                   AND d.priority = p.priority AND (d.attempts > 0) = k.retries
                 ORDER BY d.run_at, d.id
                 LIMIT 1) j) AS first_run_at,
+       ARRAY(SELECT r.topic
+               FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+              CROSS JOIN unnest('{t}'::boolean[]) AS k (retries)
+              CROSS JOIN LATERAL (
+                    SELECT d.topic
+                      FROM outbox.job d
+                     WHERE d.status = 'pending' AND d.destination = e.name
+                       AND d.priority = p.priority AND (d.attempts > 0) = k.retries
+                     ORDER BY d.run_at, d.id
+                     LIMIT 25) r
+              GROUP BY r.topic
+              ORDER BY count(*) DESC, r.topic) AS retried_topics,
        least(%(cap)s, greatest(due.jobs, due.unordered + lanes.jobs)) AS waiting,
        (SELECT count(*)
           FROM (SELECT
