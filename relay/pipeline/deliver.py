@@ -26,7 +26,8 @@ from relay.slices import in_turns
 from relay.telemetry import event, shortages
 
 if TYPE_CHECKING:
-    from relay.telemetry.traces import Attempt, Traces  # imported where spans are made; see relay.telemetry.otlp
+    # Imported where spans are made; see relay.telemetry.otlp.
+    from relay.telemetry.traces import Attempt, TraceHeaders, Traces
 
 # After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
 _GONE_HOLD_S = 1.0
@@ -64,15 +65,18 @@ class Deliverer:
 
     def deliver(self, job: Job, destination: Destination) -> Coroutine[None, None, AttemptResult]:
         """Sends `job` once, within the destination's deadline."""
-        if self._traces is None:
-            return self._attempt(job, destination, None)
-        return self._attempt_in_span(job, destination, self._traces)
+        traced = self._traces.attempt(job, destination) if self._traces else ()
+        if isinstance(traced, tuple):
+            return self._attempt(job, destination, traced, None)
+        return self._attempt_in_span(job, destination, traced)
 
-    async def _attempt_in_span(self, job: Job, destination: Destination, traces: "Traces") -> AttemptResult:
-        with traces.attempt(job, destination) as attempt:
-            return await self._attempt(job, destination, attempt)
+    async def _attempt_in_span(self, job: Job, destination: Destination, attempt: "Attempt") -> AttemptResult:
+        with attempt:
+            return await self._attempt(job, destination, attempt.headers, attempt)
 
-    async def _attempt(self, job: Job, destination: Destination, attempt: "Attempt | None") -> AttemptResult:
+    async def _attempt(
+        self, job: Job, destination: Destination, context: "TraceHeaders | tuple[()]", attempt: "Attempt | None"
+    ) -> AttemptResult:
         started_s = time.monotonic()
         now_epoch_s = self._epoch_s()
         wait = Wait(destination, self._remaining_s(job) - destination.deadline_s - _SETTLE_S, job.due_s)
@@ -84,12 +88,11 @@ class Deliverer:
             if isinstance(found, Fault):
                 result = found
             else:
-                form, span = found, (attempt.traceparent, attempt.tracestate) if attempt else ()
-                outgoing = job
+                form, outgoing = found, job
                 if form.body or form.content_type:  # `is_shaped`, without a call for each attempt
                     outgoing, wait = await self._shaped(job, destination, form)
                     started_s, now_epoch_s = time.monotonic(), self._epoch_s()
-                sent = headers(outgoing, destination, int(now_epoch_s), *span)
+                sent = headers(outgoing, destination, int(now_epoch_s), *context)
                 result = await self._send(destination, sent, outgoing.body, expires_s(job, destination), wait, form)
         except UnusableBodyError as why:
             result = Fault(ErrorClass.BODY, str(why))

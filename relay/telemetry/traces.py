@@ -1,12 +1,14 @@
 """The spans of a replica: one for each attempt, claim and settle, and for each job that a rule discards.
 
-Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads the sampler, limits and batch sizes from the
-standard OTEL_* variables. Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if
+Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads limits and batch sizes from the standard OTEL_*
+variables. The sampling is decided here, because a span that the SDK drops still costs a quarter of a delivery's CPU time.
+Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if
 those have no name. docs/operate/tracing.md lists all spans.
 """
 
 import asyncio
 import functools
+import random
 import time
 from collections.abc import Sequence
 from types import TracebackType
@@ -16,7 +18,8 @@ from urllib.parse import urlsplit
 from opentelemetry.context import Context
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
-from opentelemetry.sdk.trace.sampling import Sampler, SamplingResult
+from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
+from opentelemetry.sdk.trace.sampling import ALWAYS_ON, TraceIdRatioBased
 from opentelemetry.trace import (
     Link,
     NonRecordingSpan,
@@ -39,10 +42,17 @@ from relay.rules.requests.headers import valid_traceparent, valid_tracestate
 from relay.rules.requests.method_and_path import form_of
 from relay.telemetry.log import DATABASE
 from relay.telemetry.providers import close, resource
-from relay.telemetry.variables import batch_size
+from relay.telemetry.variables import batch_size, sampler
 
 # The parent of a span that begins a new trace.
 _ROOT = Context()
+# The fields of a traceparent.
+_TRACE_ID, _SPAN_ID, _FLAGS = slice(3, 35), slice(36, 52), slice(53, 55)
+# Newer versions of the SDK mark a trace id as random (W3C Trace Context, level 2).
+_RANDOM_FLAG: int = getattr(TraceFlags, "RANDOM_TRACE_ID", 0)
+
+#: The values of the headers `traceparent` and `tracestate`.
+TraceHeaders = tuple[str, str | None]
 
 
 class Traces:
@@ -53,19 +63,46 @@ class Traces:
 
     def __init__(self, exporter: SpanExporter, *, replica: str, continued: bool = False) -> None:
         self._continued = continued
-        self._provider = TracerProvider(resource=resource(replica), shutdown_on_exit=False)
-        self._provider.sampler = _ProducersSampler(self._provider.sampler)
+        self._follows_producer, ratio = sampler()
+        self._bound = TraceIdRatioBased.get_bound_for_rate(ratio)
+        self._ids = _Ids()
+        self._provider = TracerProvider(ALWAYS_ON, resource(replica), shutdown_on_exit=False, id_generator=self._ids)
         self._provider.add_span_processor(BatchSpanProcessor(exporter, max_export_batch_size=batch_size()))
         self._tracer = self._provider.get_tracer("relay", __version__)
 
-    def attempt(self, job: Job, destination: Destination) -> "Attempt":
-        """Begins the span of one attempt, below or linked to the producer's if the job has a valid trace context."""
-        name = _span_name("deliver", destination.name)
-        return Attempt(self._start(job, name, SpanKind.CLIENT, _attributes(job, destination)))
+    def attempt(self, job: Job, destination: Destination) -> "Attempt | TraceHeaders":
+        """Begins the span of one attempt, below or linked to the producer's if the job has a valid trace context.
+
+        If the span is not sampled, returns only the headers that pass its context to the receiver.
+        """
+        producer = _valid(job.traceparent)
+        if self._samples(producer):
+            name = _span_name("deliver", destination.name)
+            return Attempt(self._start(job, name, SpanKind.CLIENT, _attributes(job, destination)))
+        flags, tracestate = _RANDOM_FLAG, None
+        if producer and self._continued:
+            flags &= int(producer[_FLAGS], 16)
+            tracestate = _trace_state(job).to_header() or None if job.tracestate else None
+        return f"00-{self._ids.trace_id:032x}-{random.getrandbits(64) or 1:016x}-{flags:02x}", tracestate
+
+    def _samples(self, producer: str | None) -> bool:
+        """Chooses the trace id of the next span, and returns whether that span is sampled.
+
+        This is the rule of the SDK's samplers, with the producer's span as the parent even if it is only linked.
+        """
+        if producer and self._continued:
+            self._ids.trace_id = int(producer[_TRACE_ID], 16)
+        else:
+            self._ids.trace_id = random.getrandbits(128) or 1
+        if producer and self._follows_producer:
+            return bool(int(producer[_FLAGS], 16) & TraceFlags.SAMPLED)
+        return self._ids.trace_id & TraceIdRatioBased.TRACE_ID_LIMIT < self._bound
 
     def discarded(self, jobs: Sequence[Discarded]) -> None:
         """Records jobs that a rule has just discarded, each where the span of its attempt would have been."""
         for job in jobs:
+            if not self._samples(_valid(job.traceparent)):
+                continue
             attributes: Attributes = {
                 **_operation("settle", "discard"),
                 **_database(DATABASE.get()),
@@ -81,7 +118,7 @@ class Traces:
     def _start(self, job: Job | Discarded, name: str, kind: SpanKind, attributes: Attributes) -> Span:
         producer, parent, links = _producer(job), _ROOT, None
         if producer is not None and self._continued:
-            parent = _below(producer)
+            parent = set_span_in_context(NonRecordingSpan(producer), _ROOT)
         elif producer is not None:
             links = [Link(producer)]
         return self._tracer.start_span(name, parent, kind, attributes, links)
@@ -100,6 +137,8 @@ class Traces:
         await close(self._provider.shutdown)
 
     def _batch(self, operation: dict[str, str], jobs: int, since_s: float) -> None:
+        if not self._samples(None):
+            return
         ended_ns = time.time_ns()
         began_ns = ended_ns - int((time.monotonic() - since_s) * 1e9)
         attributes: Attributes = {**operation, **_database(DATABASE.get()), "messaging.batch.message_count": jobs}
@@ -108,22 +147,20 @@ class Traces:
 
 
 class Attempt:
-    """The span of one attempt, as a context manager that ends it. A cancelled attempt has the outcome `released`."""
+    """The sampled span of one attempt, as a context manager that ends it. A cancelled attempt has the outcome `released`."""
 
     def __init__(self, span: Span) -> None:
         self._span = span
         context = span.get_span_context()
-        #: The span's own context, which is sent to the receiver whether the span is sampled or not.
-        self.traceparent = f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
-        #: The producer's, if the span is in the producer's trace.
-        self.tracestate = context.trace_state.to_header() or None
-        #: 32 hex digits, or None if the span is not sampled and so cannot be looked up.
-        self.trace_id = f"{context.trace_id:032x}" if context.trace_flags.sampled else None
+        self.trace_id = f"{context.trace_id:032x}"
+        #: The span's own context, with the producer's tracestate if the span is in the producer's trace.
+        self.headers: TraceHeaders = (
+            f"00-{self.trace_id}-{context.span_id:016x}-{context.trace_flags:02x}",
+            context.trace_state.to_header() or None,
+        )
 
     def record(self, result: Result, settlement: Settlement) -> None:
         """Records how the attempt ended."""
-        if not self._span.is_recording():
-            return
         if isinstance(result, Answer):
             self._span.set_attribute("http.response.status_code", result.status)
         self._span.set_attribute("outbox.outcome", settlement.status)
@@ -146,52 +183,36 @@ class Attempt:
         self._span.end()
 
 
-class _ProducersSampler(Sampler):
-    """Samples an attempt as if the producer's span were its parent, else as OTEL_TRACES_SAMPLER specifies."""
+class _Ids(RandomIdGenerator):
+    """Gives a new trace the id by which it was sampled."""
 
-    def __init__(self, sampler: Sampler) -> None:
-        self._sampler = sampler
+    trace_id = 0
 
-    def should_sample(
-        self,
-        parent_context: Context | None,
-        trace_id: int,
-        name: str,
-        kind: SpanKind | None = None,
-        attributes: Attributes = None,
-        links: Sequence[Link] | None = None,
-        trace_state: TraceState | None = None,
-    ) -> SamplingResult:
-        """Asks the wrapped sampler. A new trace does not get the tracestate of the producer's."""
-        if not links:
-            return self._sampler.should_sample(parent_context, trace_id, name, kind, attributes, links, trace_state)
-        parent_context = _below(links[0].context)
-        result = self._sampler.should_sample(parent_context, trace_id, name, kind, attributes, links, trace_state)
-        return SamplingResult(result.decision, result.attributes)
-
-    def get_description(self) -> str:
-        """Returns the sampler's name."""
-        return f"Producers({self._sampler.get_description()})"
+    def generate_trace_id(self) -> int:
+        """Returns `trace_id`."""
+        return self.trace_id
 
 
-def _below(span: SpanContext) -> Context:
-    """Returns the context in which this span is the parent."""
-    return set_span_in_context(NonRecordingSpan(span), _ROOT)
+def _valid(traceparent: str | None) -> str | None:
+    return traceparent if traceparent and valid_traceparent(traceparent) else None
 
 
 def _producer(job: Job | Discarded) -> SpanContext | None:
     """Returns the producer's trace context (W3C Trace Context, section 3.2) if it is valid."""
-    if job.traceparent is None or not valid_traceparent(job.traceparent):
+    if (text := _valid(job.traceparent)) is None:
         return None
-    _, trace_id, span_id, flags = job.traceparent.split("-")[:4]
-    state = job.tracestate is not None and valid_tracestate(job.tracestate)
     return SpanContext(
-        int(trace_id, 16),
-        int(span_id, 16),
+        int(text[_TRACE_ID], 16),
+        int(text[_SPAN_ID], 16),
         is_remote=True,
-        trace_flags=TraceFlags(int(flags, 16)),
-        trace_state=TraceState.from_header([job.tracestate]) if state and job.tracestate else None,
+        trace_flags=TraceFlags(int(text[_FLAGS], 16)),
+        trace_state=_trace_state(job),
     )
+
+
+def _trace_state(job: Job | Discarded) -> TraceState:
+    is_valid = job.tracestate is not None and valid_tracestate(job.tracestate)
+    return TraceState.from_header([job.tracestate]) if is_valid and job.tracestate else TraceState()
 
 
 def _span_name(operation: str, destination: str) -> str:

@@ -19,6 +19,7 @@ _EXPORTERS = {
     "OTEL_TRACES_EXPORTER": ("otlp", "none"),
     "OTEL_METRICS_EXPORTER": ("otlp", "prometheus", "none"),
 }
+_SAMPLERS, _PARENT_BASED = ("always_on", "always_off", "traceidratio"), "parentbased_"
 # The specification's defaults.
 _QUEUE_SIZE, _BATCH_SIZE = 2048, 512
 # Stands for a timeout of 0, which means none. Sockets accept at most 2³¹ ms, and the exporters read seconds.
@@ -82,6 +83,7 @@ _TYPES = {
     "OTEL_SPAN_LINK_COUNT_LIMIT": _LIMIT,
     "OTEL_EVENT_ATTRIBUTE_COUNT_LIMIT": _LIMIT,
     "OTEL_LINK_ATTRIBUTE_COUNT_LIMIT": _LIMIT,
+    "OTEL_TRACES_SAMPLER": _enum(*_SAMPLERS, *(_PARENT_BASED + each for each in _SAMPLERS)),
     "OTEL_TRACES_SAMPLER_ARG": _number("a number from 0 to 1", float, lambda number: 0 <= number <= 1),
     "OTEL_METRIC_EXPORT_INTERVAL": _number("a number above 0", float, lambda number: number > 0, {math.inf: "inf"}),
     "OTEL_METRICS_EXEMPLAR_FILTER": _enum("trace_based", "always_on", "always_off"),
@@ -111,6 +113,14 @@ def exports(signal: Signal) -> bool:
 def option(signal: Signal, name: str) -> str | None:
     """Returns an option of the OTLP exporter: the signal's own, or else the one for all signals."""
     return os.environ.get(f"OTEL_EXPORTER_OTLP_{signal.upper()}_{name}") or os.environ.get(f"OTEL_EXPORTER_OTLP_{name}")
+
+
+def sampler() -> tuple[bool, float]:
+    """Returns whether a span follows the sampling decision of its parent, and the share of other traces to sample."""
+    name = os.environ.get("OTEL_TRACES_SAMPLER", "parentbased_always_on")
+    if name.endswith("traceidratio"):
+        return name.startswith(_PARENT_BASED), float(os.environ.get("OTEL_TRACES_SAMPLER_ARG", "1"))
+    return name.startswith(_PARENT_BASED), float(name.endswith("always_on"))
 
 
 def batch_size() -> int:

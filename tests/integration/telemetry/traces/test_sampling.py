@@ -6,8 +6,10 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 from aiohttp import web as http
-from opentelemetry.sdk.trace import ReadableSpan
+from opentelemetry import trace
+from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer, Job, Settlement
@@ -114,6 +116,34 @@ async def test_the_producers_sampling_decision_comes_first(
     await lab.deliver(SAMPLED, UNSAMPLED, None)
     assert [sampled_flag(headers) for headers in lab.sent] == [True, False, alone]
     assert ids(await lab.spans()) == ["0", "2"] if alone else ["0"]
+
+
+@pytest.mark.parametrize("sampler", ["always_on", "always_off", "traceidratio"])
+@pytest.mark.parametrize("prefix", ["", "parentbased_"])
+async def test_a_child_has_the_headers_that_the_sdk_would_give_it(sampling, prefix, sampler):
+    def without_span_id(headers):
+        return headers["traceparent"][:36], headers["traceparent"][52:], headers["tracestate"]
+
+    rng, propagator = random.Random(1), TraceContextTextMapPropagator()
+    producers = [f"00-{rng.getrandbits(128):032x}-{SPAN_ID}-{number % 4:02x}" for number in range(40)]
+    lab = sampling(prefix + sampler, "0.5", continued=True)
+    tracer, expected = TracerProvider(shutdown_on_exit=False).get_tracer("test"), []
+    for each in producers:
+        span = tracer.start_span("child", propagator.extract({"traceparent": each, "tracestate": STATE}))
+        propagator.inject(headers := {}, trace.set_span_in_context(span))
+        expected.append(without_span_id(headers))
+
+    await lab.deliver(*producers)
+
+    assert list(map(without_span_id, lab.sent)) == expected
+
+
+async def test_a_new_trace_is_sampled_by_its_own_id_and_has_the_same_other_flags_if_not(sampling):
+    lab = sampling("traceidratio", "0.5")
+    await lab.deliver(*[None, UNSAMPLED] * 50)
+    sent = [headers["traceparent"] for headers in lab.sent]
+    assert [sampled_flag(headers) for headers in lab.sent] == [int(each[19:35], 16) < 2**63 for each in sent]
+    assert len({int(each[-2:], 16) | 1 for each in sent}) == 1
 
 
 async def test_jobs_without_a_context_are_sampled_by_ratio(sampling: Sampling) -> None:
