@@ -1,9 +1,9 @@
 """The spans of a replica: one for each attempt, claim and settle, and for each job that a rule discards.
 
-Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads limits and batch sizes from the standard OTEL_*
-variables. The sampling is decided here, because a span that the SDK drops still costs a quarter of a delivery's CPU time.
-Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if
-those have no name. docs/operate/tracing.md lists all spans.
+Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads limits and batch sizes from the standard
+OTEL_* variables. The sampling is decided here, because a span that the SDK drops still costs a third of a delivery's
+CPU time. Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if those have no
+name. docs/operate/tracing.md lists all spans.
 """
 
 import asyncio
@@ -147,7 +147,7 @@ class Traces:
 
 
 class Attempt:
-    """The sampled span of one attempt, as a context manager that ends it. A cancelled attempt has the outcome `released`."""
+    """A sampled attempt's span, as a context manager that ends it. A cancelled attempt has the outcome `released`."""
 
     def __init__(self, span: Span) -> None:
         self._span = span

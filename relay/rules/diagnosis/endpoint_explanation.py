@@ -85,6 +85,10 @@ def why(endpoint: EndpointCondition) -> str:
         return f"the endpoint {_failing(endpoint)}"
     if endpoint.blocking_job is not None:
         return "a job has failed for good and blocks the later jobs of its entity; resend or skip it"
+    return _next_jobs(endpoint)
+
+
+def _next_jobs(endpoint: EndpointCondition) -> str:
     at = next_try_at(endpoint)
     if at is None:
         return "nothing waits"
