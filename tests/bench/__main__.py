@@ -55,7 +55,7 @@ def main() -> None:
             report |= long.beside(sandbox, postgres, bench, amounts.jobs, SECONDS)
     report |= insert.report()
     if not quick:
-        long.alone(amounts.jobs, SECONDS)
+        long.alone(SECONDS)
         report |= long.older()
     if arguments.json:
         print(json.dumps(report))

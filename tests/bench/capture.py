@@ -20,8 +20,7 @@ from tests.support import majors
 from tests.support.postgres import Postgres
 
 #: The most that a capture may cost, in times the hand-written trigger.
-MUST = {"one_row": 1.5, "10000_rows": 2.0}
-AIM = 1.1
+LIMITS = {"one_row": 1.5, "10000_rows": 2.0}
 
 _ROWS = 10_000
 # Single rows have more rounds, because theirs are short and vary more.
@@ -113,7 +112,7 @@ def _check_jobs(postgres: Postgres, written: int) -> None:
 
 
 def costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
-    """For each case of MUST: the µs for a row on each side, and the `ratio` of capture to the hand-written trigger."""
+    """For each case: the µs for a row on each side, and the `ratio` of capture to the hand-written trigger."""
     binaries = majors.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))

@@ -37,7 +37,6 @@ from tests.support.postgres import Postgres
 RATE_PER_S = 500
 JOBS_A_COMMIT = 10
 WINDOWS = 12
-AIM = 1.25
 MOST_PAGES = 2
 _DRAIN_S = 60.0
 # The default interval of checkpoints, so that each window of five minutes has one.
@@ -228,7 +227,7 @@ def main() -> int:
     both = {"new": Case("new entities"), "recurring": Case("recurring entities", arguments.entities)}
     cases = [both[arguments.only]] if arguments.only else list(both.values())
     print(f"\n{RATE_PER_S} ordered jobs a second, {arguments.entities:,} recurring entities, windows of {window_s:g} s")
-    print(f"The aim for new entities is a ratio of {AIM}. Window 0 has no snapshot yet.\n{_HEAD}", flush=True)
+    print(f"Window 0 has no snapshot yet.\n{_HEAD}", flush=True)
     with ProcessPoolExecutor(len(cases)) as pool:
         runs = {case: pool.submit(measure, case, window_s) for case in cases}
         faults = [fault for case, run in runs.items() for fault in report(case, run.result())]

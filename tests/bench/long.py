@@ -58,19 +58,6 @@ def memory(sandbox: Sandbox, postgres: Postgres) -> None:
         print(f"{sized.case:44}{sized.idle_mib:6.0f}{sized.peak_mib:6.0f}", flush=True)
 
 
-def on_one_core(jobs: int) -> None:
-    """More and more replicas, and PostgreSQL on one core."""
-    print(f"\nPostgreSQL on one core:\n{'replicas':>9}{'jobs/s':>8}{'their cores':>12}{'PG core':>9}{'PG ms':>7}"
-          f"{'connections':>13}  where its sessions are")  # fmt: skip
-    for number in replicas.REPLICAS:
-        # A server of its own for each, or the garbage of one would be the next one's work.
-        with Sandbox() as sandbox, watched(sandbox, core=0) as postgres:
-            each = replicas.scaled(sandbox, postgres, number, jobs)
-        waits = ", ".join(f"{name} {count / each.waits.total():.0%}" for name, count in each.waits.most_common(4))
-        print(f"{each.replicas:9}{each.per_s:8.0f}{each.client_core:12.2f}{each.postgres_core:9.2f}"
-              f"{each.postgres_ms:7.3f}{each.connections:13}  {waits}", flush=True)  # fmt: skip
-
-
 def beside(sandbox: Sandbox, postgres: Postgres, bench: Bench, jobs: int, seconds: float) -> dict[str, object]:
     """What needs a server that is its own."""
     report = old_backlog(bench, jobs)
@@ -81,11 +68,11 @@ def beside(sandbox: Sandbox, postgres: Postgres, bench: Bench, jobs: int, second
     return report
 
 
-def alone(jobs: int, seconds: float) -> None:
+def alone(seconds: float) -> None:
     """What starts servers of its own."""
     producers.table(producers.notify())
     workers.table(workers.workers(seconds))
-    on_one_core(jobs)
+    replicas.table(seconds)
 
 
 def older() -> dict[str, object]:

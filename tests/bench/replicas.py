@@ -1,67 +1,72 @@
-"""How deliveries grow with replicas until one PostgreSQL, held to one core, is full; and what its sessions wait for."""
+"""How deliveries grow with replicas, each of which is limited by its own slots, and what a job costs PostgreSQL.
 
+    python -m tests.bench.replicas [--seconds 20]
+
+The slots are few, so that all replicas, PostgreSQL and the receiver together leave the machine idle time.
+"""
+
+import argparse
 import contextlib
+import json
 import signal
 import time
-from collections import Counter
-from dataclasses import dataclass
-
-import psycopg
+from dataclasses import asdict, dataclass
 
 from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.rig import arrived, receiver
-from tests.bench.sides import RELAY
-from tests.bench.stage import Stage
-from tests.support.postgres import Postgres
+from tests.bench.sides import ONE_A_LANE
+from tests.bench.stage import Stage, watched
 
 REPLICAS = (1, 2, 4, 8)
-_SAMPLE_S = 0.02
-_WAITS = b"""
-SELECT coalesce(wait_event_type || ' ' || wait_event, 'on the CPU')
-  FROM pg_stat_activity
- WHERE datname = current_database() AND state = 'active' AND pid <> pg_backend_pid()
-"""
-_CONNECTIONS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %'"
+SLOTS = 16
+ANSWER_S = 0.1
+_SETTLES_S = 2.0
 
 
 @dataclass(frozen=True)
 class Scaled:
-    """What so many replicas did together, and where the database's sessions were found when it was sampled."""
+    """What so many replicas did together, and the CPU time of PostgreSQL and of the replicas for each job."""
 
-    replicas: int
     per_s: float
-    client_core: float
-    postgres_core: float
     postgres_ms: float
-    connections: int
-    waits: Counter[str]
+    client_ms: float
 
 
-def scaled(sandbox: Sandbox, postgres: Postgres, replicas: int, jobs: int) -> Scaled:
-    """`jobs` are there when all replicas are let go at once."""
-    stage = Stage(sandbox, postgres, RELAY)
-    with receiver(0) as url, stage.connect() as connection, contextlib.ExitStack() as stack:
-        processes = [stack.enter_context(stage.running(url)) for _ in range(replicas)]
-        [connections] = connection.execute(_CONNECTIONS).fetchone() or (0,)
-        for process in processes:
-            process.send_signal(signal.SIGSTOP)
-        stage.insert(jobs, 500)
-        connection.execute("ANALYZE")
-        arrived(url, forget=True)
-        meter = cpu.Meter(postgres, processes)
-        for process in processes:
-            process.send_signal(signal.SIGCONT)
-        waits = _sample(connection, url, jobs)
-        spent = meter.spent()
-    per_s, client_core, postgres_core = (each / spent.wall_s for each in (jobs, spent.client_s, spent.postgres_s))
-    return Scaled(replicas, per_s, client_core, postgres_core, 1000 * spent.postgres_s / jobs, connections, waits)
+def scaled(replicas: int, seconds: float) -> Scaled:
+    """Counts what arrives from a backlog of ordered jobs. The server is new, so no earlier run's garbage counts."""
+    with Sandbox() as sandbox, watched(sandbox) as postgres, receiver(1000 * ANSWER_S) as url:
+        stage = Stage(sandbox, postgres, ONE_A_LANE)
+        with stage.connect() as connection, contextlib.ExitStack() as stack:
+            processes = [stack.enter_context(stage.running(url, SLOTS)) for _ in range(replicas)]
+            while connection.execute("SELECT count(*) FROM outbox.replica").fetchone() != (replicas,):
+                time.sleep(0.05)
+            for process in processes:
+                process.send_signal(signal.SIGSTOP)
+            stage.insert(int(replicas * SLOTS / ANSWER_S * (_SETTLES_S + seconds + 1)), 500)
+            connection.execute("ANALYZE")
+            for process in processes:
+                process.send_signal(signal.SIGCONT)
+            time.sleep(_SETTLES_S)
+            before, meter = arrived(url)[1], cpu.Meter(postgres, processes)
+            time.sleep(seconds)
+            jobs, spent = arrived(url)[1] - before, meter.spent()
+    return Scaled(jobs / spent.wall_s, 1000 * spent.postgres_s / jobs, 1000 * spent.client_s / jobs)
 
 
-def _sample(connection: psycopg.Connection, url: str, jobs: int) -> Counter[str]:
-    """What sessions wait for, until everything has arrived."""
-    waits: Counter[str] = Counter()
-    while arrived(url)[1] < jobs:
-        waits.update(row[0] for row in connection.execute(_WAITS))
-        time.sleep(_SAMPLE_S)
-    return waits
+def table(seconds: float) -> dict[int, Scaled]:
+    """Measures and prints a row for each number of replicas."""
+    print(f"\n{SLOTS} slots each, and a receiver that takes {1000 * ANSWER_S:g} ms:")
+    print(f"{'replicas':>9}{'jobs/s':>8}{'times one':>11}{'PG ms':>7}{'client ms':>11}")
+    found = {}
+    for number in REPLICAS:
+        each = found[number] = scaled(number, seconds)
+        times = each.per_s / found[1].per_s
+        print(f"{number:9}{each.per_s:8.0f}{times:11.2f}{each.postgres_ms:7.2f}{each.client_ms:11.2f}", flush=True)
+    return found
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seconds", type=float, default=20)
+    print(json.dumps({number: asdict(each) for number, each in table(parser.parse_args().seconds).items()}))

@@ -1,7 +1,7 @@
 """`python -m tests.bench.databases [--quick] [--json] [--only NAME]`: what one replica costs with 32 databases.
 
 They are on two servers. Each measurement has new databases and replicas, and takes turns with its baseline. The exit
-code is 1 if a must is missed, or if a job is lost, out of order, or has the name of another database.
+code is 1 if a limit is missed, or if a job is lost, out of order, or has the name of another database.
 
 The short form has 8 databases and fewer jobs, and does not wait for the disk. It expects a noisy machine, so it only
 prints the ratios, and fails by the counts alone.
@@ -58,18 +58,18 @@ class Run:
     def faults(self) -> list[str]:
         """What does not hold."""
         missed = [] if self.plan.noisy else [name for name in self.ratios if not self._holds(name)]
-        too_many = [name for name, number in self.counts.items() if number > COUNTS[name].must]
+        too_many = [name for name, number in self.counts.items() if number > COUNTS[name].bound]
         return [
-            *(f"{name} is {self.ratios[name]:.2f} times its baseline; must: {RATIOS[name].must}" for name in missed),
-            *(f"{name}: {self.counts[name]}; must: {COUNTS[name].must}" for name in too_many),
+            *(f"{name} is {self.ratios[name]:.2f} times its baseline; limit: {RATIOS[name].bound}" for name in missed),
+            *(f"{name}: {self.counts[name]}; limit: {COUNTS[name].bound}" for name in too_many),
             *(f"{name}: {number}" for name, number in self.site.totals.items() if number and name != "delivered"),
         ]
 
     def _holds(self, name: str) -> bool:
         limit, ratio, (case, _) = RATIOS[name], self.ratios[name], self.measured[name]
         if limit.at_least:
-            return ratio >= limit.must
-        return ratio <= limit.must or (name == "silent" and case <= SILENT_WITHIN_MS)
+            return ratio >= limit.bound
+        return ratio <= limit.bound or (name == "silent" and case <= SILENT_WITHIN_MS)
 
     async def _rest(self, resting: asyncio.Event) -> None:
         self._count("connections", await rows.connections(self.site, self.plan, resting))
@@ -82,14 +82,14 @@ class Run:
         ratios = [ours / other for ours, other in turns]
         ratio = self.ratios[name] = round(statistics.median(ratios), 3)
         print(
-            f"{name:22}{case:10.1f}{baseline:10.1f} {limit.unit:5}{ratio:6.2f}{limit.must:6}{limit.aim:6}"
+            f"{name:22}{case:10.1f}{baseline:10.1f} {limit.unit:5}{ratio:6.2f}"
             f"   turns from {min(ratios):.2f} to {max(ratios):.2f}, took {time.monotonic() - began_s:.0f} s",
             flush=True,
         )
 
     def _count(self, name: str, number: int) -> None:
         self.counts[name], limit = number, COUNTS[name]
-        print(f"{name:22}{number:10}{'':10} {limit.unit:11}{limit.must:6}{limit.aim:6}", flush=True)
+        print(f"{name:22}{number:10}{'':10} {limit.unit}", flush=True)
 
 
 def main() -> int:

@@ -10,17 +10,17 @@ BEFORE = "2124482b"
 SLOTS = 64
 
 RATIOS = {
-    "deliveries": Limit(0.5, 0.9, "/s", at_least=True),
-    "cpu": Limit(0.95, 1.0, "/s", at_least=True),
-    "quiet": Limit(3, 1.2, "ms"),
-    "silent": Limit(2, 1.2, "ms"),
+    "deliveries": Limit(0.5, "/s", at_least=True),
+    "cpu": Limit(0.95, "/s", at_least=True),
+    "quiet": Limit(3, "ms"),
+    "silent": Limit(2, "ms"),
 }
 #: Beside silent databases, a p99 up to this holds whatever its ratio is.
 SILENT_WITHIN_MS = 300
 COUNTS = {
-    "in_flight": Limit(SLOTS, SLOTS, ""),
-    "connections": Limit(3, 2, ""),
-    "memory": Limit(250, 120, "MiB"),
+    "in_flight": Limit(SLOTS, ""),
+    "connections": Limit(3, ""),
+    "memory": Limit(250, "MiB"),
 }
 
 

@@ -143,7 +143,7 @@ async def connections(site: Site, plan: Plan, resting: asyncio.Event) -> int:
         counts, ends_s = [], time.monotonic() + (_WATCHED_IF_NOISY_S if plan.noisy else _WATCHED_S)
         while time.monotonic() < ends_s:
             counts.append(max(await many.sessions(), await one.sessions()))
-            if plan.noisy and counts[-1] <= COUNTS["connections"].must:
+            if plan.noisy and counts[-1] <= COUNTS["connections"].bound:
                 break
             await asyncio.sleep(1)
     print(f"  connections after the backlog: {loaded[0]} to one of several databases, {loaded[1]} to a single one")

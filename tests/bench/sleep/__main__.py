@@ -1,6 +1,6 @@
 """`python -m tests.bench.sleep [--quick] [--json] [--only NAME]`: two replicas with 1,000 databases that sleep.
 
-They are on one server with 200 connections, and 20 of them are busy. The exit code is 1 if a must is missed, or if a
+They are on one server with 200 connections, and 20 of them are busy. The exit code is 1 if a limit is missed, or if a
 job is lost, out of order, or has the name of another database.
 
 The short form has 100 databases, and does not wait for the disk. It expects a noisy machine, so it only prints the
@@ -45,7 +45,7 @@ class Run:
     async def measure(self, names: Collection[str]) -> None:
         """Takes these measurements. `memory` brings the herd, in which every database is awake."""
         site, plan = self.site, self.site.plan
-        print(f"{'':20}{'result':>10}{'':5}{'must':>6}{'aim':>6}", flush=True)
+        print(f"{'':20}{'result':>10}", flush=True)
         await site.prepare()
         await site.copy(plan.names)
         self._say(f"{plan.databases} databases are created")
@@ -78,7 +78,7 @@ class Run:
         judged = [name for name in self.figures if not (site.plan.noisy and limits[name].timed)]
         missed = [name for name in judged if not limits[name].holds(self.figures[name])]
         return [
-            *(f"{name}: {self.figures[name]:g}; must: {limits[name].must}" for name in missed),
+            *(f"{name}: {self.figures[name]:g}; limit: {limits[name].bound}" for name in missed),
             *(f"{name}: {number}" for name, number in site.totals.items() if number and name != "delivered"),
             *(f"{event} was logged {number} times" for event, number in site.logged.items() if "_crashed" in event),
         ]
@@ -97,11 +97,10 @@ class Run:
 
     def _figure(self, name: str, figure: float, *behind: float) -> None:
         self.figures[name], limit = round(figure, 3), self.site.plan.limits[name]
-        must, aim = ("" if each is None else each for each in (limit.must, limit.aim))
         if behind:
             self.measured[name] = [round(each, 1) for each in behind]
         note = " and ".join(f"{each:.0f}" for each in behind)
-        print(f"{name:20}{round(figure, 2):10g} {limit.unit:4}{must:>6}{aim:>6}   {note}".rstrip(), flush=True)
+        print(f"{name:20}{round(figure, 2):10g} {limit.unit:4}   {note}".rstrip(), flush=True)
 
 
 def main() -> int:

@@ -18,14 +18,13 @@ class Limit:
     """A `timed` figure depends on the machine's speed."""
 
     unit: str
-    must: float | None = None
-    aim: float | None = None
+    bound: float | None = None
     at_least: bool = False
     timed: bool = False
 
     def holds(self, figure: float) -> bool:
         """Whether a figure keeps the must."""
-        return self.must is None or (figure >= self.must if self.at_least else figure <= self.must)
+        return self.bound is None or (figure >= self.bound if self.at_least else figure <= self.bound)
 
 
 @dataclass(frozen=True)
@@ -57,11 +56,11 @@ class Plan:
         return {
             "visit_cpu_replica": Limit("ms"),
             "visit_cpu_server": Limit("ms"),
-            "deliveries": Limit("x", 0.6, 0.9, at_least=True, timed=True),
-            "wake": Limit("ms", 500, 100, timed=True),
+            "deliveries": Limit("x", 0.6, at_least=True, timed=True),
+            "wake": Limit("ms", 500, timed=True),
             "visit": Limit("s", self.visit_s + 5, timed=True),
-            "herd": Limit("s", aim=120),
-            "memory": Limit("MiB", 250, 120),
+            "herd": Limit("s"),
+            "memory": Limit("MiB", 250),
             "connections": Limit("", self.max_awake * (POOL_SIZE + 1) + 6),
             "refused": Limit("", 0),
         }

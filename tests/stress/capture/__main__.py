@@ -44,17 +44,17 @@ def _mirrors(majors: list[str], plan: Plan, seed: int, faults: list[str]) -> dic
 
 def _costs(majors: list[str], rounds: int, faults: list[str]) -> dict[str, Any]:
     print("\nan UPDATE, CPU time of the writer's backend in µs for each row:")
-    print(f"{'':26}{'no trigger':>11}{'by hand':>9}{'capture':>9}{'ratio':>7}{'must':>6}{'aim':>6}", flush=True)
+    print(f"{'':26}{'no trigger':>11}{'by hand':>9}{'capture':>9}{'ratio':>7}", flush=True)
     found = {}
     for major in majors:
         found[major] = cost.costs(major, rounds)
         for case, each in found[major].items():
-            name, must = f"PostgreSQL {major}, {case}", cost.MUST[case]
+            name, limit = f"PostgreSQL {major}, {case}", cost.LIMITS[case]
             times = f"{each['no_trigger_us']:11.1f}{each['by_hand_us']:9.1f}{each['capture_us']:9.1f}"
-            print(f"{name:26}{times}{each['ratio']:7.2f}{must:6}{cost.AIM:6}", flush=True)
-            if each["ratio"] > must:
-                faults.append(f"{name}: a capture costs {each['ratio']} times the hand-written trigger; must: {must}")
-    worst = {f"ratio_{case}": max(each[case]["ratio"] for each in found.values()) for case in cost.MUST}
+            print(f"{name:26}{times}{each['ratio']:7.2f}", flush=True)
+            if each["ratio"] > limit:
+                faults.append(f"{name}: a capture costs {each['ratio']} times the hand-written trigger; limit: {limit}")
+    worst = {f"ratio_{case}": max(each[case]["ratio"] for each in found.values()) for case in cost.LIMITS}
     return {**worst, "cost": found}
 
 

@@ -2,7 +2,7 @@
 
 A tenth of the endpoints refuse connections or hang, and have backlogs. Each measurement takes a new copy of that
 database, and of one with ten endpoints for its baseline. The receivers check the owner, signature and order of every
-request. The exit code is 1 if a must is missed, or if a job is leaked, lost or out of order.
+request. The exit code is 1 if a limit is missed, or if a job is leaked, lost or out of order.
 
 The measurement `hosts` has databases of its own, in which each endpoint is on another host and speaks TLS.
 
@@ -72,9 +72,12 @@ class Run:
         for_hosts = most_mib_for_hosts(self.plan.hosts)
         too_much = self.hosts_memory_mib > for_hosts
         return [
-            *(f"{each.name} is {each.ratio:.2f} times its baseline; must: {LIMITS[each.name].must}" for each in missed),
-            *([f"a replica had {self.memory_mib:.0f} MiB; must: {MEMORY.must}"] * (self.memory_mib > MEMORY.must)),
-            *([f"a replica had {self.hosts_memory_mib:.0f} MiB for its hosts; must: {for_hosts:.0f}"] * too_much),
+            *(
+                f"{each.name} is {each.ratio:.2f} times its baseline; limit: {LIMITS[each.name].bound}"
+                for each in missed
+            ),
+            *([f"a replica had {self.memory_mib:.0f} MiB; limit: {MEMORY.bound}"] * (self.memory_mib > MEMORY.bound)),
+            *([f"a replica had {self.hosts_memory_mib:.0f} MiB for its hosts; limit: {for_hosts:.0f}"] * too_much),
             *(f"{name}: {self.counts[name]}" for name in ("leaked", "lost", "inversions") if self.counts[name]),
         ]
 
@@ -141,7 +144,7 @@ def main() -> int:
     allow_all_files()
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
         run = asyncio.run(_run(sandbox, postgres, plan, arguments.only or list(_MEASUREMENTS)))
-    print(f"{'memory':22}{run.memory_mib:10.0f}{'':10} {MEMORY.unit:11}{MEMORY.must:6}{MEMORY.aim:6}")
+    print(f"{'memory':22}{run.memory_mib:10.0f}{'':10} {MEMORY.unit}")
     if run.hosts_memory_mib:
         print(f"{'hosts_memory':22}{run.hosts_memory_mib:10.0f}{'':10} {'MiB':11}{most_mib_for_hosts(plan.hosts):6.0f}")
     print("  ".join(f"{name} {number}" for name, number in run.counts.items()))

@@ -9,27 +9,26 @@ from relay.rules.flow.connection_budget import MOST
 
 @dataclass(frozen=True)
 class Limit:
-    """A ratio that `must` hold, and one to `aim` at. A noisy machine may add `noise` to the case, in its `unit`."""
+    """The `bound` of a ratio. A noisy machine may add `noise` to the case, in its `unit`."""
 
-    must: float
-    aim: float
+    bound: float
     unit: str
     at_least: bool = False
     noise: float = 0.0
 
 
 LIMITS = {
-    "insert": Limit(1.5, 1.1, "µs"),
-    "deliveries": Limit(0.25, 0.6, "/s", at_least=True),
-    "hosts": Limit(2, 1.2, "ms"),
-    "quiet_tenant_p99": Limit(3, 1.2, "ms", noise=50),
-    "quiet_destination_p99": Limit(2, 1.2, "ms", noise=50),
-    "start": Limit(3, 1.2, "s"),
-    "status": Limit(3, 1.2, "s"),
-    "scrape": Limit(3, 1.2, "ms", noise=20),
-    "idle_statements": Limit(3, 1.2, "/min"),
+    "insert": Limit(1.5, "µs"),
+    "deliveries": Limit(0.25, "/s", at_least=True),
+    "hosts": Limit(2, "ms"),
+    "quiet_tenant_p99": Limit(3, "ms", noise=50),
+    "quiet_destination_p99": Limit(2, "ms", noise=50),
+    "start": Limit(3, "s"),
+    "status": Limit(3, "s"),
+    "scrape": Limit(3, "ms", noise=20),
+    "idle_statements": Limit(3, "/min"),
 }
-MEMORY = Limit(250, 150, "MiB")
+MEMORY = Limit(250, "MiB")
 
 
 def most_mib_for_hosts(hosts: int) -> float:
@@ -47,19 +46,19 @@ class Figure:
     ratio: float
 
     def holds(self, *, noisy: bool) -> bool:
-        """Whether it keeps its must."""
+        """Whether it keeps its limit."""
         limit = LIMITS[self.name]
         if limit.at_least:
-            return self.ratio >= limit.must
-        return self.ratio <= limit.must or (noisy and self.case <= self.baseline + limit.noise)
+            return self.ratio >= limit.bound
+        return self.ratio <= limit.bound or (noisy and self.case <= self.baseline + limit.noise)
 
     def __str__(self) -> str:
         limit = LIMITS[self.name]
         measured = f"{self.case:10.2f}{self.baseline:10.2f} {limit.unit:5}"
-        return f"{self.name:22}{measured}{self.ratio:6.2f}{limit.must:6}{limit.aim:6}"
+        return f"{self.name:22}{measured}{self.ratio:6.2f}"
 
 
-HEADING = f"{'':22}{'case':>10}{'baseline':>10}{'ratio':>12}{'must':>6}{'aim':>6}"
+HEADING = f"{'':22}{'case':>10}{'baseline':>10}{'ratio':>12}"
 
 
 def of_turns(name: str, turns: Sequence[tuple[float, float]]) -> Figure:
