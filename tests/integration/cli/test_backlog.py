@@ -178,6 +178,17 @@ async def test_newer_retries_do_not_hide_a_job_that_keeps_failing(relay: Relay, 
     assert finding["cause"].startswith("job 7 has failed 9 times")
 
 
+@pytest.mark.usefixtures("replica")
+async def test_newer_jobs_with_as_many_attempts_do_not_hide_it_either(relay: Relay, insert: Insert) -> None:
+    await relay("sync")
+    failing = {"attempts": "3", "claims": "3"}
+    await insert(run_at="now() + interval '7 min'", created_at="now() - interval '90 s'", **failing)
+    for minutes in range(1, 14):
+        await insert(run_at=f"now() + interval '{minutes} min'", **failing)
+    findings = (await relay("status", "--json")).json["findings"]
+    assert [each["cause"] for each in findings] == ["job 1 has failed 3 times"]
+
+
 async def test_the_last_error_is_that_of_the_newest_dead_letter(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:

@@ -8,8 +8,8 @@
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. `late_id` is the
 -- last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are at least half
--- as long as the `longest`, and have at least `busy_from` jobs. `failing` and `death` are pairs that end with the id of
--- the retry with the most attempts, and of the newest dead letter.
+-- as long as the `longest`, and have at least `busy_from` jobs. `failing` and `death` are arrays that end with the id of
+-- the oldest retry among those with the most attempts, and of the newest dead letter.
 --
 -- Runs after backlog_settings.sql. The cost grows with the backlog, and with the dead entries of these indexes.
 --
@@ -33,7 +33,8 @@ WITH lane AS (
            min(j.since) FILTER (WHERE j.state IN ('dead', 'backoff', 'scheduled')) AS held_since,
            min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached) AS late_since,
            max(j.id) AS last_id,
-           max(ARRAY[j.attempts, j.id]) FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
+           max(ARRAY[j.attempts, -j.id, j.id])
+               FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death
       FROM (SELECT k.id, k.attempts, k.finished_at, coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL THEN k.entity_key END COLLATE "C" AS entity_key,
