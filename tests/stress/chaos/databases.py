@@ -29,13 +29,15 @@ _REST_S, _REST_OF_SEVERAL_S = 0.05, 0.6
 
 @dataclass
 class Server:
-    """A PostgreSQL, which the relay reaches at `port`: its own, or that of its pooler.
+    """A PostgreSQL, which the relay reaches at `port`: `far_port`, or that of its pooler.
 
-    Whoever holds `turn` injects a fault, or needs the server without one.
+    `far_port` leads to the server over the installation's distance. Whoever holds `turn` injects a fault, or needs the
+    server without one.
     """
 
     postgres: Postgres
     port: int
+    far_port: int
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def dsn(self, dbname: str, user: str = LOGIN) -> str:
@@ -85,14 +87,14 @@ class Member:
         self.server = server
         self.quiet = quiet
         self.dbname = name or "chaos"
-        #: For the application and the oracle, which do not go through a pooler.
+        #: For the application and the oracle, which are near the server and do not go through a pooler.
         self.dsn = server.postgres.dsn(self.dbname)
         #: Whether it has left the list for good. `dsn` then leads to a copy.
         self.left = False
         self.blows: list[Blow] = []
         #: Faults that can leave a claimed job to its lease, but repeat no request.
         self.cuts: list[Blow] = []
-        self._installation = installation
+        self.installation = installation
         self._wake = wake
         self._committed = asyncio.Event()
         seed, rest_s = f"{installation.seed}{name}", _REST_OF_SEVERAL_S if name else _REST_S
@@ -128,9 +130,9 @@ class Member:
             each.on_commit = self.wake
         working = [self.canaries, *self.producers, *([] if self.quiet else [self.sampler])]
         self._tasks = [asyncio.create_task(each.run()) for each in working]
-        if self._installation.wakes:
+        if self.installation.wakes:
             self._background.append(asyncio.create_task(self._send_wake_requests()))
-        if self._installation.sleeps:
+        if self.installation.sleeps:
             self._background.append(asyncio.create_task(self._work_in_bursts()))
 
     def wake(self) -> None:
@@ -158,7 +160,7 @@ class Member:
             await asyncio.sleep(0.2)
 
     async def _work_in_bursts(self) -> None:
-        rng = random.Random(f"{self._installation.seed}{self.name}-bursts")
+        rng = random.Random(f"{self.installation.seed}{self.name}-bursts")
         while True:
             for is_idle, seconds in ((False, rng.uniform(3.0, 8.0)), (True, rng.uniform(3.0, 12.0))):
                 for each in self.producers:

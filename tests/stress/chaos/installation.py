@@ -9,7 +9,7 @@ from tests.stress.chaos.incidents import INCIDENTS, Incident
 
 FEATURES = (
     "databases", "sleep", "endpoints", "captures", "rules", "bodies", "totals", "https", "pooler", "notify",
-    "one_login", "until_idle",
+    "one_login", "until_idle", "distance", "slow_commits",
 )  # fmt: skip
 #: The relay refuses this pair: limits for the fleet are counted in one database.
 REFUSED = ("databases", "totals")
@@ -21,7 +21,7 @@ CRON_S = 2.0
 #: So many of several databases have all the producers. The others are quiet, and share a server.
 BUSY_DATABASES = 4
 
-# Each setting has a tiny value, its default, and a large one. The last three have no default.
+# Each setting has a tiny value, its default, and a large one. The last five have no default.
 _SIZES: Mapping[str, tuple[float | None, ...]] = {
     "max_in_flight": (2, 64, 1000),
     "connection_max_age_s": (1, 60, 3600),
@@ -37,6 +37,8 @@ _SIZES: Mapping[str, tuple[float | None, ...]] = {
     "sleep_after_s": (0.2, 1, 4),
     "quiet_databases": (2, 5, 12),
     "time_limit_s": (8, 20, 300),
+    "round_trip_ms": (2, 10, 30),
+    "commit_ms": (2, 5, 20),
 }
 # What the pages give for these: a replica's beat, its look at the file, a database's turn, and a waking.
 _BEAT_S, _IDLE_POLL_S, _RELOAD_S, _TURN_S, _WAKING_S = 5.0, 5.0, 4.0, 6.0, 1.5
@@ -68,6 +70,8 @@ class Installation:
     sleep_after_s: float
     quiet_databases: int
     time_limit_s: float
+    round_trip_ms: int
+    commit_ms: int
 
     def has(self, feature: str) -> bool:
         """Whether one of `FEATURES` is on."""
@@ -83,6 +87,8 @@ class Installation:
             "max_awake": self.sleeps and self.has("databases"),
             "quiet_databases": self.has("databases"),
             "time_limit_s": self.has("until_idle"),
+            "round_trip_ms": self.has("distance"),
+            "commit_ms": self.has("slow_commits"),
         }
         return {key: value for key, value in asdict(self).items() if unused.get(key, True)}
 

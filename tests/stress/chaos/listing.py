@@ -13,8 +13,12 @@ from tests.stress.chaos.liveness import Excuse, Journal
 
 PATIENCE_S = 90.0
 _CONTROL = "control"
-# A sync writes the destinations and the catalogue of endpoints in one transaction.
-_SYNCED = b"SELECT EXISTS (SELECT FROM outbox.destination)"
+# A sync commits the catalogue of endpoints after the destinations. A tenant's event in between would be routed later,
+# to other endpoints than those that its INSERT saw.
+_SYNCED = b"""
+SELECT EXISTS (SELECT FROM outbox.destination)
+   AND (NOT %s OR EXISTS (SELECT FROM outbox.endpoint_setting WHERE enabled))
+"""
 _SESSIONS = b"SELECT application_name FROM pg_stat_activity WHERE datname = %s AND backend_type = 'client backend'"
 
 
@@ -76,7 +80,7 @@ class Listing:
         await self.add(member)
 
         async def missing() -> str | None:
-            [[synced]] = await member.rows(_SYNCED)
+            [[synced]] = await member.rows(_SYNCED, member.installation.has("endpoints"))
             return None if synced else "no replica has synced it"
 
         if await self._in_time(member, missing):

@@ -11,8 +11,10 @@ from functools import partial
 from pathlib import Path
 
 import trustme
+from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
+from tests.conftest import new_sandbox
 from tests.stress.chaos import settings, stalls
 from tests.stress.chaos.balancer import Balancer
 from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
@@ -24,6 +26,7 @@ from tests.stress.chaos.operators import Operators
 from tests.stress.chaos.oracle import Blow
 from tests.stress.chaos.receiver import Receiver
 from tests.support.configuration import Groups, merged
+from tests.support.distance import distant
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
@@ -82,7 +85,9 @@ class Site:
 async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator[Site]:
     """Yields the installation, synced and with its replicas started. Its application has not started."""
     async with contextlib.AsyncExitStack() as stack:
-        homes = [stack.enter_context(Sandbox()) for _ in range(3 if installation.has("databases") else 1)]
+        # In memory, a commit takes `commit_ms` and no more, although it needs fsync for that.
+        new_home = new_sandbox if installation.has("slow_commits") else Sandbox
+        homes = [stack.enter_context(new_home()) for _ in range(3 if installation.has("databases") else 1)]
         servers = [_server(stack, home, installation) for home in homes]
         poolers = await stack.enter_async_context(contextlib.AsyncExitStack())
         await asyncio.gather(*(server.prepare(installation) for server in servers))
@@ -123,15 +128,21 @@ async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator
 
 
 def _server(stack: contextlib.AsyncExitStack, home: Sandbox, installation: Installation) -> Server:
-    postgres = stack.enter_context(Postgres(home, tcp=True, options=_SERVER))
-    server = Server(postgres, free_port() if installation.has("pooler") else postgres.port)
+    # PostgreSQL ignores commit_delay without fsync.
+    slow = {"fsync": "on", "commit_delay": str(1000 * installation.commit_ms), "commit_siblings": "0"}
+    options = (_SERVER | slow) if installation.has("slow_commits") else _SERVER
+    postgres = stack.enter_context(Postgres(home, tcp=True, options=options))
+    round_trip_ms = installation.round_trip_ms if installation.has("distance") else 0
+    far_port = stack.enter_context(distant(home, postgres.port, round_trip_ms))
+    server = Server(postgres, free_port() if installation.has("pooler") else far_port, far_port)
     if installation.has("pooler"):
         _start_pooler(stack, home, server)
     return server
 
 
 def _start_pooler(stack: contextlib.AsyncExitStack, home: Sandbox, server: Server) -> None:
-    stack.enter_context(pgbouncer(home, server.postgres.dsn(), (LOGIN, LISTENER), further=_POOLER, port=server.port))
+    far = make_conninfo(server.postgres.dsn(), port=server.far_port)
+    stack.enter_context(pgbouncer(home, far, (LOGIN, LISTENER), further=_POOLER, port=server.port))
 
 
 async def _restart_pooler(site: Site, stack: contextlib.AsyncExitStack, home: Sandbox, server: Server) -> None:

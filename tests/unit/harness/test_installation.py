@@ -1,6 +1,7 @@
 """What a seed of the chaos run chooses."""
 
 from dataclasses import replace
+from itertools import product
 
 from tests.stress.chaos.installation import FEATURES, REFUSED, chosen, pairs_missing
 
@@ -22,3 +23,9 @@ def test_forcing_a_feature_changes_no_other_choice():
     with_, without = chosen(5, with_=["https"]), chosen(5, without=["https"])
     assert set(with_.features) - set(without.features) == {"https"}
     assert replace(with_, features=()) == replace(without, features=())
+
+
+def test_seeds_choose_each_distance_with_each_time_of_a_commit():
+    figures = [chosen(seed).as_json() for seed in range(200)]
+    found = {(each.get("round_trip_ms"), each.get("commit_ms")) for each in figures}
+    assert found == set(product((None, 2, 10, 30), (None, 2, 5, 20)))

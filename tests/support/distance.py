@@ -1,0 +1,83 @@
+"""A proxy that makes a server distant. It is a process of its own, so that a busy test adds nothing to the delay."""
+
+import asyncio
+import contextlib
+import signal
+import socket
+import sys
+import time
+from collections.abc import Iterator
+
+from relay.local.sandbox import Sandbox, last_lines
+from tests.support.ports import free_port
+from tests.support.program import environment_with
+from tests.support.tcp_proxy import TcpProxy
+
+# So many reads can be under way in one direction. Then the sender has to wait, as with a full window of TCP.
+_WINDOW = 256
+
+
+class Distance(TcpProxy):
+    """Delays all data, and the end of a connection, by half of `round_trip_ms` in each direction."""
+
+    def __init__(self, to: int, port: int, round_trip_ms: float) -> None:
+        super().__init__(to, port)
+        self._delay_s = round_trip_ms / 2000
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.to)
+            await asyncio.gather(self._carry(reader, far_writer), self._carry(far_reader, writer))
+
+    async def _carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+        under_way = asyncio.Queue[tuple[float, bytes]](_WINDOW)
+
+        async def read() -> None:
+            with contextlib.suppress(OSError):
+                while data := await source.read(1 << 16):
+                    await under_way.put((time.monotonic() + self._delay_s, data))
+            await under_way.put((time.monotonic() + self._delay_s, b""))
+
+        reading = asyncio.create_task(read())
+        with contextlib.closing(sink), contextlib.suppress(OSError):
+            while True:
+                due_s, data = await under_way.get()
+                await asyncio.sleep(due_s - time.monotonic())
+                if not data:
+                    break
+                sink.write(data)
+                await sink.drain()
+        reading.cancel()
+
+
+@contextlib.contextmanager
+def distant(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
+    """Yields a port of 127.0.0.1 from which the port `to` is at least so far away; `to` itself for 0 ms."""
+    if not round_trip_ms:
+        yield to
+        return
+    port = free_port()
+    log = sandbox.path / f"distance-{port}.log"
+    argv = [sys.executable, "-m", __name__, str(to), str(port), str(round_trip_ms)]
+    proxy = sandbox.start(argv, log=log, env=environment_with())
+    try:
+        while not _listens(port):
+            assert proxy.poll() is None, last_lines(log)
+            time.sleep(0.05)
+        yield port
+    finally:
+        sandbox.stop(proxy, signal.SIGKILL, then=signal.SIGKILL)
+
+
+def _listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+async def _serve(to: str, port: str, round_trip_ms: str) -> None:
+    async with Distance(int(to), int(port), float(round_trip_ms)):
+        await asyncio.Event().wait()
+
+
+if __name__ == "__main__":
+    asyncio.run(_serve(*sys.argv[1:]))
