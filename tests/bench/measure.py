@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import psycopg
@@ -16,7 +17,7 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.bench import cpu
 from tests.bench.peers import runtimes
-from tests.bench.rig import ENVIRONMENT, ROOT, arrived
+from tests.bench.rig import ENVIRONMENT, ROOT, arrived, counted
 from tests.bench.sides import SLOTS, Side
 from tests.bench.stage import WARM_UP, Stage
 from tests.bench.tls import Chain
@@ -41,6 +42,7 @@ class Figures:
     wal_bytes: int = 0
     dead_per_job: float = 0.0
     duplicates: int = 0
+    key_shares: Sequence[str] = ()
 
     @property
     def client_ms(self) -> float:
@@ -114,7 +116,7 @@ class Bench:
             dead = _dead_rows(connection) - dead_before
         return Figures(
             side.name, jobs, spent.wall_s, spent.client_s, spent.postgres_s, used.statements, used.buffers,
-            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys,
+            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys, counted(self.url)["key_shares"],
         )  # fmt: skip
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:

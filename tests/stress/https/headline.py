@@ -25,6 +25,9 @@ def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> dict[str, ob
     with NEW.bench(sandbox, postgres, chain) as bench:
         new_peer = _fastest(bench, _NEW_JOBS, "new")
         new = race.race(bench, new_peer, _NEW_JOBS, _NEW_TURNS)
+    # The groups come from the machine's configuration of OpenSSL, and decide most of a handshake's cost.
+    ours, theirs = new.key_shares
+    assert ours == theirs, f"the comparison is unequal: the relay offers keys for {ours}, and its peer for {theirs}"
 
     async def latency(side: Side) -> idle.Latency:
         async with running(sandbox, postgres, side, chain=chain) as started:
@@ -41,10 +44,11 @@ def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> dict[str, ob
 
 def _fastest(bench: Bench, jobs: int, kind: str) -> Side:
     """Runs each peer once."""
-    print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}")
+    print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}  keys")
     per_s = []
     for peer in PEERS:
         figures = bench.deliveries(peer, int(jobs * SHARES.get(peer.name, 1)), 500)
         per_s.append(figures.jobs / figures.wall_s)
-        print(f"{peer.system:24}{per_s[-1]:8.0f}{figures.client_ms:11.3f}", flush=True)
+        keys = " and ".join(figures.key_shares)
+        print(f"{peer.system:24}{per_s[-1]:8.0f}{figures.client_ms:11.3f}  {keys}", flush=True)
     return PEERS[per_s.index(max(per_s))]
