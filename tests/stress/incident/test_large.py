@@ -1,32 +1,50 @@
 """Every surface has the numbers of plain SQL with 3 million delivered and 300,000 waiting jobs."""
 
 import asyncio
+import json
+from datetime import datetime, timedelta
 
 import pytest
 
 from tests.support.incident import LARGE, fill
 from tests.support.replica import Installation
-from tests.system.incident.story import Incident, incident
+from tests.system.incident.story import Incident, billing_in, incident
+
+_END = "SELECT max(finished_at) FROM outbox.job WHERE destination = 'billing'"
+
+
+async def show(it: Incident) -> datetime:
+    """Prints what an operator sees, and the true values. Returns the expected end."""
+    text, status = await it.relay("status"), json.loads(await it.relay("status --json"))
+    at, outlook = datetime.fromisoformat(status["counted_at"]), billing_in(status)["outlook"]
+    jobs, late_s = await it.then(at)
+    end = at + timedelta(seconds=outlook["ends_in_s"])
+    print(f"{text}\n\n{outlook}\nplain SQL at {at:%X}: {jobs} jobs, {late_s:.0f} s late; expected end {end:%X}\n")
+    return end
 
 
 async def drain(it: Incident) -> None:
-    """Follows the drain until only the busy entities are left, and prints what an operator sees."""
+    """Follows the drain to its end."""
     await it.check_every_number()
     await it.check_searches()
     await it.relay("resume billing")
+    expected = []
     for stage in (
         lambda outlook: outlook.get("ends_in_s") and outlook["jobs"] < LARGE.waiting - LARGE.busy,
         lambda outlook: outlook.get("busy_entities") and outlook["jobs"] < LARGE.busy,
     ):
         await it.until(stage)
         await it.check_the_drain()
-        print(await it.relay("status"))
+        expected.append(await show(it))
     assert "5 busy entities" in (text := await it.relay("status"))
     assert "add replicas" not in text
+    await it.until_drained()
+    [(end,)] = await (await it.connection.execute(_END)).fetchall()
+    print(f"ended {end:%X}; expected {', '.join(f'{each:%X}' for each in expected)}")
 
 
-@pytest.mark.timeout(1_800)
+@pytest.mark.timeout(3_600)
 async def test_every_number_is_true_before_and_during_a_drain(installation: Installation) -> None:
     await asyncio.to_thread(fill, installation.dsn, LARGE)
-    async with incident(installation, max_in_flight=64, patience_s=1_000) as it:
+    async with incident(installation, max_in_flight=64, patience_s=1_800) as it:
         await drain(it)

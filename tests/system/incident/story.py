@@ -58,9 +58,16 @@ class Incident:
         return (await (client or self.dashboard).get(f"/admin/api/v1{path}", headers=bearer)).raise_for_status().json()
 
     async def until(self, enough: Callable[[dict[str, Any]], object]) -> None:
-        """Polls the outlook of billing, since nothing signals a new count."""
+        """Waits for an outlook of billing."""
+        await self._poll(lambda billing: enough(billing["outlook"] or {}))
+
+    async def until_drained(self) -> None:
+        await self._poll(lambda billing: not any(billing[each] for each in _UNFINISHED))
+
+    async def _poll(self, enough: Callable[[dict[str, Any]], object]) -> None:
+        """Polls the status of billing, since nothing signals a new count."""
         async with asyncio.timeout(self.patience_s):
-            while not enough(_billing(await self.api("/status"))["outlook"] or {}):
+            while not enough(billing_in(await self.api("/status"))):
                 await asyncio.sleep(self.patience_s / 200)
 
     async def then(self, at: datetime) -> tuple[int, float]:
@@ -113,8 +120,8 @@ class Incident:
         """Compares the size and the lateness of billing with what the table says about the time of their count."""
         for status in (json.loads(await self.relay("status --json")), await self.api("/status")):
             jobs, late_s = await self.then(datetime.fromisoformat(status["counted_at"]))
-            billing = _billing(status)
-            outlook, parts = billing["outlook"], [billing[each] for each in ("due", "later", "running", "blocked")]
+            billing = billing_in(status)
+            outlook, parts = billing["outlook"], [billing[each] for each in _UNFINISHED]
             assert (outlook["jobs"], outlook["late_s"]) == pytest.approx((jobs, late_s), rel=0.05)
             assert (sum(parts), {*billing["capped"]} - {"done_per_s"}) == (outlook["jobs"], set())
             assert outlook["ends_in_s"] >= outlook["jobs"] / -outlook["change_per_s"] > 0
@@ -129,6 +136,7 @@ class Incident:
         assert (waiting, late_s) == pytest.approx(await self.then(at), rel=0.05)
 
 
+_UNFINISHED = ("due", "later", "running", "blocked")
 _LANES = ("blocked", "waiting")
 _LAST_WAITING = """
 SELECT entity_key, idempotency_key FROM outbox.job
@@ -140,7 +148,7 @@ async def _read(parse: Callable[[Any], Numbers], shown: Awaitable[Any]) -> Numbe
     return parse(await shown)
 
 
-def _billing(status: dict[str, Any]) -> dict[str, Any]:
+def billing_in(status: dict[str, Any]) -> dict[str, Any]:
     [found] = [each for view in status["destinations"] if (each := view.get("status", view))["name"] == "billing"]
     return found
 
