@@ -121,9 +121,10 @@ async def backfill(
 
 async def _abort(settings: Settings, name: str, *, why: str | None, as_json: bool) -> None:
     async with open_database(settings, changes=True) as database:
-        backfiller = Backfiller(database, actor=actor(), tell=remark)
+        progress = ProgressDisplay()
+        backfiller = Backfiller(database, actor=actor(), tell=progress.remark, progress=progress)
         state = await backfiller.state(name)
-        with stop_on_signal(backfiller.stop):
+        with progress, stop_on_signal(backfiller.stop):
             jobs = await backfiller.abort(name, why=why)
     text = f"{name} is not registered any more; {counted(jobs, 'waiting job')} removed"
     if state is not None and state.phase is not None:

@@ -18,6 +18,7 @@ from relay.cli.options import (
     why_option,
     yes_option,
 )
+from relay.cli.progress import ProgressDisplay
 from relay.cli.replay_output import plan_text, replay_text, replays_text
 from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
 from relay.cli.voice import remark
@@ -81,7 +82,8 @@ async def _start(
     async with open_database(settings, changes=not dry_run) as database:
         selection, time_range = await announce_range(database, Selection(**selected), "delivered")
         replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
-        plan = await replays.plan(selection)
+        with ProgressDisplay() as progress:
+            plan = await replays.plan(selection, progress)
         for sentence in plan.remarks:
             remark(sentence)
         if dry_run:

@@ -1,6 +1,7 @@
 """How long work says how far it has come."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 
@@ -10,6 +11,19 @@ Progress = Callable[[str, int, int | None], None]
 
 def unobserved(_what: str, _done: int, _total: int | None) -> None:
     """The `Progress` of work that nobody watches."""
+
+
+@dataclass(slots=True)
+class LastProgress:
+    """A `Progress` that keeps what it was last told."""
+
+    what: str = ""
+    done: int = 0
+    total: int | None = None
+
+    def __call__(self, what: str, done: int, total: int | None) -> None:
+        """Implements `Progress`."""
+        self.what, self.done, self.total = what, done, total
 
 
 async def estimated_jobs(database: Database) -> int | None:

@@ -7,6 +7,7 @@ from relay.cli.databases import work_on_all
 from relay.cli.endpoint import text
 from relay.cli.endpoint.session import change_options, name_argument, of_endpoint, policy_of, secret_option
 from relay.cli.options import dry_run_option, json_option
+from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database
 from relay.cli.voice import remark
 from relay.config import Settings
@@ -71,7 +72,8 @@ async def rekey(context: click.Context, *, dry_run: bool, by: str, why: str | No
 
     async def work(own: Settings) -> int:
         async with open_database(own, changes=not dry_run) as database:
-            done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run)
+            with ProgressDisplay() as progress:
+                done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run, progress=progress)
         return _report_rekey(done, dry_run=dry_run, as_json=as_json)
 
     return await work_on_all(context, settings, work)

@@ -18,6 +18,7 @@ from relay.cli.endpoint.session import (
 )
 from relay.cli.lists import Found, print_list
 from relay.cli.options import all_of, dry_run_option, json_option, yes_option
+from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
 from relay.cli.voice import remark
 from relay.config import Settings
@@ -243,8 +244,10 @@ async def erase_tenant(
 
 async def _erase_all(scope: Scope, *, dry_run: bool) -> erasure.ErasedTenant:
     erased = await erasure.erase_tenant(scope, dry_run=dry_run)
-    while erased.cursor is not None:
-        erased = erased.then(await erasure.erase_tenant(scope, cursor=erased.cursor, dry_run=dry_run))
+    with ProgressDisplay() as progress:
+        while erased.cursor is not None:
+            progress("jobs examined", erased.deleted + erased.erased + erased.kept + erased.left, None)
+            erased = erased.then(await erasure.erase_tenant(scope, cursor=erased.cursor, dry_run=dry_run))
     return erased
 
 

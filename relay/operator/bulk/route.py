@@ -12,6 +12,7 @@ from relay.errors import RelayError, StoppedError
 from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
 from relay.operator.progress import Progress, unobserved
 from relay.operator.status.backfills import Backfill
+from relay.operator.status.backlog import MOST
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
 _WIDTH = 100
@@ -100,6 +101,8 @@ async def route(
         return [(job_id, destinations) for job_id, destinations in rows]
 
     await _take_skipped(database, dry_run=report.dry_run)
+    [(total,)] = [(None,)] if progress is unobserved else await database.fetch("unrouted", {"cap": MOST})
+    examined = 0
     after: int | None = 0
     while after is not None:
         [found] = await database.transact(("routable", {"after": after, "topic": topic, "width": _WIDTH}))
@@ -113,7 +116,8 @@ async def route(
                 report.add(job.topic, routed.get(job.id, []))
             elif job.subscribers:
                 report.left += stays(job)
-        progress("jobs counted" if report.dry_run else "jobs routed", report.routed, None)
+        examined += len(scanned)
+        progress("jobs examined", examined, total)
         enough = most is not None and report.routed >= most
         after = scanned[-1].id if len(scanned) == _WIDTH and not enough else None
         if after is not None and stop is not None and stop.is_set():

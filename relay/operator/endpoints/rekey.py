@@ -7,6 +7,7 @@ from relay.database.connection.pool import Database
 from relay.database.store.rows import as_jsonb
 from relay.errors import UnreadableCredentialsError
 from relay.model.endpoint import EndpointPolicy
+from relay.operator.progress import Progress, unobserved
 
 #: How many endpoints one transaction scans.
 WIDTH = 500
@@ -28,11 +29,18 @@ class Rekeyed:
 
 
 async def rekey(
-    database: Database, policy: EndpointPolicy, *, actor: str, why: str | None = None, dry_run: bool = False
+    database: Database,
+    policy: EndpointPolicy,
+    *,
+    actor: str,
+    why: str | None = None,
+    dry_run: bool = False,
+    progress: Progress = unobserved,
 ) -> Rekeyed:
     """Goes through all endpoints in small transactions. A second run skips what the first has done."""
     keyring = Keyring(policy.keys)
     total = Rekeyed(keyring.ids[0], dry_run)
+    examined = 0
     after: str | None = ""
     while after is not None:
         async with database.transaction() as transaction:
@@ -56,5 +64,7 @@ async def rekey(
             locked=total.locked + sum(row.stale and row.sealed is None for row in rows),
             unreadable=total.unreadable + unreadable,
         )
+        examined += len(rows)
+        progress("endpoints examined", examined, None)
         after = rows[-1].name if len(rows) == WIDTH else None
     return total

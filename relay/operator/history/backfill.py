@@ -116,7 +116,7 @@ class Backfiller:
         """
         state = await self.state(name)
         if state is not None and state.phase is not None and not state.ended:
-            return await self._merge(name, state.source).abort(why=why)
+            return await self._merge(name, state.source).abort(why=why, copied=state.copied)
         by = {"destination": name, "actor": self._actor, "why": why}
         lock = ("destination_lock", {"name": name})
         _, _, found = await self._database.transact(("registry_lock", {}), lock, ("backfill_abort", by))
@@ -129,6 +129,7 @@ class Backfiller:
             self._steps.check_stop()
             [[(jobs,)]] = await self._database.transact(("backfill_undo", {**by, "width": _REMOVED_AT_ONCE}))
             removed += jobs
+            self._steps.removed(removed, state.copied if state else None)
         return removed
 
     async def state(self, name: str) -> Backfill | None:

@@ -79,7 +79,7 @@ class Merge:
             await self._copy()
         await self._move()
 
-    async def abort(self, *, why: str | None) -> int:
+    async def abort(self, *, why: str | None, copied: int | None = None) -> int:
         """Deletes the copies, and returns their number. The destination keeps its own jobs and its registration."""
         [aborted] = await self._database.transact(("merge_abort", {**self._parameters, "why": why}))
         if not aborted:
@@ -93,6 +93,7 @@ class Merge:
             undo = {**self._parameters, "width": _REMOVED_AT_ONCE}
             [[(copies, notes)]] = await self._database.transact(("merge_undo", undo))
             removed, more = removed + copies, bool(copies or notes)
+            self._steps.removed(removed, copied)
         await self._steps.end(self._name, "merge_forget")
         return removed
 

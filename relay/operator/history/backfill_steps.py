@@ -41,6 +41,10 @@ class Steps:
 
         return advance
 
+    def removed(self, jobs: int, copied: int | None) -> None:
+        """Tells how many jobs an abort has removed so far, of about as many as were `copied`."""
+        self._progress("jobs removed", jobs, copied or None)
+
     def check_stop(self) -> None:
         """Raises StoppedError once `stop` is set."""
         if self._stop.is_set():

@@ -1,7 +1,7 @@
 """Replays: plans, starts, lists and stops them. The replicas do the work; see relay/maintenance/replay.py."""
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
@@ -14,6 +14,7 @@ from relay.errors import RelayError
 from relay.model.notification import Command
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
+from relay.operator.progress import Progress, estimated_jobs, unobserved
 from relay.operator.status.backfills import all_backfills
 from relay.text.counts import counted
 from relay.text.escaping import escaped
@@ -105,7 +106,7 @@ class Replays:
         self._configured = configured
         self._max_ages_s = max_ages_s or {}
 
-    async def plan(self, selection: Selection) -> Plan:
+    async def plan(self, selection: Selection, progress: Progress = unobserved) -> Plan:
         """Returns what a replay of the selected delivered jobs would send; `since` and `until` bound their delivery.
 
         Raises RelayError for an unknown or retired destination, or if no job matches.
@@ -124,7 +125,11 @@ class Replays:
         if kept_since is None:
             plan.remarks.append("no delivered job is kept; see retention.done_s")
         else:
-            await self._count(plan, selection, max(since or kept_since, kept_since), min(until or now, now))
+            first, last = max(since or kept_since, kept_since), min(until or now, now)
+            # The estimate assumes that jobs were delivered at an even rate.
+            jobs = await estimated_jobs(self._database) if progress is not unobserved and first < last else None
+            total = jobs and round(jobs * ((last - first) / (now - kept_since)))
+            await self._count(plan, selection, first, last, lambda done: progress("jobs examined", done, total))
             if not plan.jobs or (since is not None and since < kept_since):
                 plan.remarks.append(f"no job is kept that was delivered before {instant(kept_since)}")
         if plan.past_expiry:
@@ -191,8 +196,10 @@ class Replays:
         [found] = await self._database.transact(("replays", {"id": None, "limit": _LISTED}))
         return [_replay(row) for row in found]
 
-    async def _count(self, plan: Plan, selection: Selection, since: datetime, until: datetime) -> None:
-        """Scans the range in short statements, and counts the matching jobs."""
+    async def _count(
+        self, plan: Plan, selection: Selection, since: datetime, until: datetime, tell: Callable[[int], None]
+    ) -> None:
+        """Scans the range in short statements, and counts the matching jobs. `tell` gets the number examined so far."""
         counts: Counter[str] = Counter()
         expired: Counter[str] = Counter()
         scan: Parameters = {
@@ -206,10 +213,13 @@ class Replays:
             "max_age_s": self._max_ages_s.get(plan.destination),
         }
         after, scanned, left = since - timedelta(microseconds=1), _WIDTH, selection.limit
+        examined = 0
         while scanned >= _WIDTH and left != 0:
             [rows] = await self._database.transact(("replay_scan", {**scan, "after": after, "left": left}))
             *entities, summary = rows
             after, scanned = summary.last_at, summary.scanned
+            examined += scanned
+            tell(examined)
             for row in entities:
                 counts[row.entity_key] += row.jobs
                 expired[row.entity_key] += row.past_expiry

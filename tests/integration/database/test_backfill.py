@@ -22,6 +22,7 @@ from relay.operator.history.backfill import Backfiller
 from relay.operator.history.replays import Plan, Replays
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as SingleJobs
+from relay.operator.progress import LastProgress
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done
 
@@ -243,7 +244,8 @@ async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
     [older] = await jobs.add_many(1, destination=name)
     for number in range(2):
         await jobs.connection.execute(ENQUEUE, ["e", f"past {number}"])
-    aborting = Backfiller(database, actor="ada", tell=lambda _: None)
+    progress = LastProgress()
+    aborting = Backfiller(database, actor="ada", tell=lambda _: None, progress=progress)
     transact = database.transact
 
     async def die(*statements: Any, **options: Any) -> Any:
@@ -263,6 +265,7 @@ async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
     with pytest.raises(RelayError, match="is being aborted"):
         await backfilling.run()
     assert await aborting.abort(name, why="too much") == 1
+    assert (progress.what, progress.done) == ("jobs removed", 1)
     with pytest.raises(RelayError, match="no backfill"):
         await aborting.abort(name, why=None)
     left = "SELECT array_agg(id) FROM outbox.job WHERE destination = %s AND status = 'pending'"

@@ -64,6 +64,18 @@ async def deliver(store: Store) -> list[Job]:
     return delivered
 
 
+async def test_a_plan_tells_its_progress(
+    store: Store, jobs: Jobs, replaying: Replaying, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.history.replays._WIDTH", 2)
+    await jobs.add_many(5, "e")
+    await deliver(store)
+    await connection.execute("ANALYZE outbox.job")
+    told: list[tuple[int, int | None]] = []
+    await replaying.replays.plan(Selection(destination="a"), lambda _, done, total: told.append((done, total)))
+    assert told == [(2, 5), (4, 5), (5, 5)]
+
+
 async def test_a_replay_sends_the_same_jobs_in_order_and_marked(store: Store, jobs: Jobs, replaying: Replaying) -> None:
     first = [await jobs.add(key) for key in ("e", "f", "e", None)]
     before = await deliver(store)
