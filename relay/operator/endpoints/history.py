@@ -24,6 +24,8 @@ WIDTH = 5_000
 MOST = 200
 # How many dead or unfinished jobs one page looks up by id.
 _OPEN_WIDTH = 1_000
+# How many further samples of that size look for the newest unfinished job.
+_SAMPLES = 5
 _RESPONSE_BYTES = 4_096
 _DISORDER = timedelta(minutes=1)
 _ID_DIGITS = len(str(LARGEST_ID))
@@ -220,15 +222,34 @@ async def _scan(scope: Scope, filters: Parameters, unread: _Unread, most: int) -
 
 
 async def _scan_once(scope: Scope, scan: Parameters) -> tuple[list[int], int | None]:
-    """Returns the row of tenant_jobs.sql. Newer jobs hide no dead one, nor an unfinished one unless those are many."""
+    """Returns the row of tenant_jobs.sql. Newer jobs in another status hide no dead or unfinished one."""
     scan = {**scan, "ids": None}
     if scan["status"] in {"dead", "pending", "running", "blocked"}:
-        narrow = {**scan, "width": _OPEN_WIDTH, "dead": scan["status"] == "dead"}
-        rows = await scope.database.fetch("tenant_open_jobs", narrow)
-        if narrow["dead"] or len(rows) < _OPEN_WIDTH:
-            scan = {**narrow, "ids": [row.id for row in rows]}
+        narrow = {**scan, "width": _OPEN_WIDTH}
+        ids = await _open_ids(scope, narrow)
+        if scan["status"] == "dead" or len(ids) < _OPEN_WIDTH:
+            scan = {**narrow, "ids": ids}
+        elif scan["before"] is not None and (newest := await _newest_open(scope, narrow, max(ids))):
+            scan = {**scan, "before": newest + 1}
     [(ids, last_scanned)] = await scope.database.fetch("tenant_jobs", scan)
     return ids, last_scanned
+
+
+async def _open_ids(scope: Scope, scan: Parameters) -> list[int]:
+    return [row.id for row in await scope.database.fetch("tenant_open_jobs", scan)]
+
+
+async def _newest_open(scope: Scope, scan: Parameters, known: int) -> int | None:
+    """Returns the highest id among very many unfinished jobs, or None if a few samples do not reach it.
+
+    Each sample is taken above the highest id of the last one, which usually leaves a thousandth of the jobs or none.
+    """
+    for _ in range(_SAMPLES):
+        higher = await _open_ids(scope, {**scan, "after": known})
+        known = max(higher, default=known)
+        if len(higher) < _OPEN_WIDTH:
+            return known
+    return None
 
 
 async def _row(scope: Scope, job_id: int) -> Row:

@@ -14,7 +14,10 @@ from tests.integration.tenants.conftest import added
 from tests.integration.tenants.policy import POLICY
 
 MOST = 20_000
-_SEARCHES = ("key=none", "entity=none", "topic=invoice.sent", "status=not+sent", "since=1d", "until=2020-01-01")
+_SEARCHES = (
+    *("key=none", "entity=none", "topic=invoice.sent", "since=1d", "until=2020-01-01"),
+    *("status=not+sent", "status=failed", "status=waiting", "status=held+back"),
+)
 
 _ENDPOINTS = """
 INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)

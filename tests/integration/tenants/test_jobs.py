@@ -89,6 +89,30 @@ async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: Scope
     assert (await history.list_jobs(acme, JobFilter(since=HOUR))).cursor is None
 
 
+@pytest.mark.parametrize("status", ["pending", "blocked"])
+@pytest.mark.parametrize("waiting", [3, 30], ids=["few", "more than a sample"])
+async def test_newer_jobs_hide_no_waiting_one(
+    acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str, waiting: int
+) -> None:
+    monkeypatch.setattr(history, "WIDTH", 5)
+    monkeypatch.setattr(history, "_OPEN_WIDTH", 10)
+    await added(acme)
+    ids = []
+    for number in range(waiting):
+        # The indexes have the newest jobs in the middle.
+        place = abs(waiting - 2 * number) if number < waiting - 1 else waiting // 2
+        state = {"status": f"'{status}'", "run_at": f"now() + interval '{place} h'"}
+        ids.append(await job(connection, "acme", state, entity_key=f"order-{place:02}"))
+    for _ in range(6):
+        await job(connection, "acme", DONE)
+    pages = [await history.list_jobs(acme, JobFilter(status=status), most=4)]
+    while pages[-1].cursor:
+        pages.append(await history.list_jobs(acme, JobFilter(status=status), most=4, cursor=pages[-1].cursor))
+    assert all(page.jobs for page in pages)
+    assert [each.id for page in pages for each in page.jobs] == ids[::-1]
+    assert ids[0] in await listed(acme, JobFilter(status=status, entity_key=f"order-{waiting:02}"))
+
+
 async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Scope, connection: Connection) -> None:
     await added(acme)
     for state, entity_key in ((DONE, None), (DEAD, "a"), (BLOCKING, "b")):

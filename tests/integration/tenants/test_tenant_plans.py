@@ -23,7 +23,7 @@ CASES: dict[str, Parameters] = {
     "endpoint_backlogs": {"names": [NAME], "cap": 10},
     "endpoint_census": {"most": 10, "cap": 10},
     "tenant_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None, "ids": None},
-    "tenant_open_jobs": {**SCAN, "endpoint": None, "before": 2**62, "after": None, "dead": True},
+    "tenant_open_jobs": {**SCAN, **FILTERS, "before": 2**62, "after": None, "status": "dead"},
     "endpoint_died": {**SCAN, "name": NAME},
     "tenant_jobs_by_id": {**IDS, "max_attempts": 12},
     "tenant_outcomes": SCAN,
@@ -65,7 +65,15 @@ async def planner(postgres: Postgres, template: str) -> AsyncIterator[Planner]:
         yield planner
 
 
-@pytest.mark.parametrize(("name", "parameters"), [*CASES.items(), ("tenant_jobs", UPWARDS)], ids=[*CASES, "upwards"])
+VARIANTS = {
+    "upwards": ("tenant_jobs", UPWARDS),
+    "pending": ("tenant_open_jobs", {**CASES["tenant_open_jobs"], "status": "pending"}),
+    "blocked": ("tenant_open_jobs", {**CASES["tenant_open_jobs"], "status": "blocked"}),
+    "of an entity": ("tenant_open_jobs", {**CASES["tenant_open_jobs"], "status": "blocked", "entity_key": "order-7"}),
+}
+
+
+@pytest.mark.parametrize(("name", "parameters"), [*CASES.items(), *VARIANTS.values()], ids=[*CASES, *VARIANTS])
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
 def test_each_statement_reads_only_its_indexes_and_few_pages(
