@@ -17,6 +17,7 @@ async def current_count(database: Database, *, every_s: float) -> Count | None:
     began_s = time.monotonic()
     try:
         async with database.transaction() as transaction:
+            began_s = time.monotonic()  # without the wait for a connection
             [(locked,)] = await transaction.fetch("backlog_lock", {})
             last = backlog.loaded(await transaction.fetch("backlog", {}))
             if locked and (last is None or not 0 <= last.age_s < max(every_s, last.period_s)):

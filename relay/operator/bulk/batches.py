@@ -3,9 +3,9 @@
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple, TypedDict, cast
+from typing import NamedTuple, TypedDict, cast
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
@@ -14,6 +14,7 @@ from relay.database.store.bisect import Apply, bisect
 from relay.database.store.rows import as_jsonb
 from relay.database.store.wake import wake
 from relay.errors import StoppedError
+from relay.operator.bulk.counting import Alike, Rule, count_selected, foreseen
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk
 from relay.operator.progress import Progress, estimated_jobs, unobserved
 from relay.rules.operations.report import Report, explain
@@ -95,18 +96,26 @@ class Bulk:
         """Whether no index has the selected jobs, so that the search takes longer than the change."""
         return not pinned.ids and pinned.discard_reason is not None and pinned.tenant is None
 
-    def _countable(self, pinned: Selection) -> Parameters | None:  # noqa: ARG002
-        """The `kind` with which count_selected.sql counts the selected jobs, and other filters; None if it cannot."""
-        return None
+    async def _countable(self, pinned: Selection) -> Parameters | None:
+        """The `kind` with which count_selected.sql counts the selected jobs, and other parameters.
 
-    async def _kinds(self, pinned: Selection) -> list[tuple[JobSummary, int]] | None:
-        """Returns a job of each kind that is selected, and how many are like it; None if only a walk can tell."""
-        if pinned.ids or pinned.limit or (own := self._countable(pinned)) is None:
+        None if the walk reads far fewer jobs than that would.
+        """
+        raise NotImplementedError
+
+    async def _counted(self, pinned: Selection) -> list[Alike] | None:
+        """Counts the selected jobs; None if the walk does that."""
+        if pinned.ids or (own := await self._countable(pinned)) is None:
             return None
-        filters = {**pinned.filters, "error": pinned.error, "max_ages_s": self._max_ages_s, **own}
-        _, rows = await self._database.transact(("backlog_settings", {"timeout": None}), ("count_selected", filters))
-        unread: dict[str, Any] = {"topic": "", "attempts": 0, "finished_at": None, "error": None}
-        return [(row.into(JobSummary, entity_key="" if row.is_ordered else None, **unread), row.jobs) for row in rows]
+        usual = {"error": pinned.error, "max_ages_s": self._max_ages_s, "limit": pinned.limit, "by_id": False}
+        return await count_selected(self._database, {**pinned.filters, **usual, **own}, self.progress)
+
+    async def _total(self, pinned: Selection, report: Report) -> int | None:
+        """How many jobs a change will handle, if somebody watches it."""
+        if pinned.ids or pinned.limit or self.progress is unobserved or self._reads_all_jobs(pinned):
+            return len(pinned.ids) or pinned.limit
+        counted = await self._counted(pinned)
+        return report.matched + sum(each.jobs for each in counted) if counted else None
 
     async def _scan(self, walk: Walk) -> tuple[list[JobSummary], IndexPosition | None]:
         """Runs a statement once. Returns the matching jobs, and the position to continue from, if any."""
@@ -133,14 +142,13 @@ class Bulk:
         self,
         selection: Selection,
         report: Report,
-        allowed: Callable[[Report, Sequence[JobSummary]], list[JobSummary]],
+        allowed: Rule,
         act: Apply[JobSummary, Changed],
         how: How,
     ) -> Report:
         """Changes the selected jobs in batches and counts them in `report`, which it returns.
 
-        `allowed` returns those of some jobs that may be changed, and counts the others as refused. `act` changes one
-        batch in one transaction.
+        `act` changes one batch in one transaction.
         """
         selection.refuse_all_endpoints()
         self.report, rate_per_s = report, how.get("rate_per_s")
@@ -149,10 +157,9 @@ class Bulk:
         next_s = time.monotonic()
         redrives = report.verb == "redrive"
         pinned = await self.pin(selection)
-        kinds = await self._kinds(pinned) if report.dry_run or self.progress is not unobserved else None
-        if kinds is not None and report.dry_run:
-            return _foreseen(report, kinds, allowed)
-        total = report.matched + sum(jobs for _, jobs in kinds) if kinds else len(pinned.ids) or pinned.limit
+        if report.dry_run and (counted := await self._counted(pinned)) is not None:
+            return foreseen(report, counted, allowed)
+        total = await self._total(pinned, report)
         # A walk through the whole table tells its own progress.
         tell = unobserved if self._reads_all_jobs(pinned) else self.progress
         what = "jobs counted" if report.dry_run else f"jobs {report.done}"
@@ -209,29 +216,6 @@ async def make_due(
         rows = await transaction.fetch(statement, {"ids": [job.id for job in batch], **parameters})
     await wake(database, (row.destination for row in rows))
     return [row.into(Changed) for row in rows]
-
-
-def _foreseen(
-    report: Report,
-    kinds: Sequence[tuple[JobSummary, int]],
-    allowed: Callable[[Report, Sequence[JobSummary]], list[JobSummary]],
-) -> Report:
-    """Completes the report of a dry run. The rule decides about one job of each kind, which stands for all of them."""
-    redrives = report.verb == "redrive"
-    for job, jobs in kinds:
-        one = Report(report.verb, dry_run=True)
-        changed = jobs * len(allowed(one, [job]))
-        report.matched += jobs
-        report.changed += changed
-        report.refused += jobs * one.refused
-        report.overtaken += jobs * one.overtaken
-        report.marked += changed * (redrives and job.marked)
-        report.past_expiry += changed * (redrives and job.past_expiry)
-        report.reasons += [each for each in one.reasons if each not in report.reasons]
-        if changed and job.destination is not None:
-            report.destinations[job.destination] = report.destinations.get(job.destination, 0) + changed
-    explain(report)
-    return report
 
 
 def _refuse_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:

@@ -5,7 +5,7 @@ from typing import Unpack
 
 from relay.database.statements import Parameters
 from relay.operator.bulk.batches import Bulk, How, discard_jobs
-from relay.operator.jobs.selection import IndexPosition, Selection, Walk, tenant_walk, walk_of
+from relay.operator.jobs.selection import IndexPosition, Selection, Walk, reads_by_tenant, tenant_walk, walk_of
 from relay.operator.status.backfills import being_backfilled
 from relay.rules.operations.cancel import CANCELLABLE, cancellable
 from relay.rules.operations.report import Report
@@ -42,8 +42,9 @@ class WaitingJobs(Bulk):
             more = " or more" if running == _RUNNING_CAP else ""
             report.reasons.append(f"{running}{more} running: a request in flight cannot be recalled; try again later")
 
-    def _countable(self, pinned: Selection) -> Parameters:
-        return {"kind": "unrouted" if pinned.unrouted else "waiting"}
+    async def _countable(self, pinned: Selection) -> Parameters:
+        kind = "unrouted" if pinned.unrouted else "waiting"
+        return {"kind": kind, "by_id": await reads_by_tenant(self._database, pinned)}
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         # Lanes are sorted by destination first, so an entity key narrows the scan only within one destination.

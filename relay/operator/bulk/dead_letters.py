@@ -8,8 +8,17 @@ from typing import Unpack
 from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.operator.bulk.batches import Bulk, How, discard_jobs, make_due
+from relay.operator.bulk.counting import ANY
 from relay.operator.jobs.endpoint_labels import labelled
-from relay.operator.jobs.selection import IndexPosition, Selection, Walk, resolve_range, tenant_walk, walk_of
+from relay.operator.jobs.selection import (
+    IndexPosition,
+    Selection,
+    Walk,
+    reads_by_tenant,
+    resolve_range,
+    tenant_walk,
+    walk_of,
+)
 from relay.operator.jobs.single import JobDetails, Jobs
 from relay.rules.operations.redrive import accepted
 from relay.rules.operations.report import Report
@@ -98,8 +107,10 @@ class DeadLetters(Bulk):
         act = partial(discard_jobs, self._database, parameters)
         return await self._change(selection, Report("discard", how.get("dry_run", False)), accepted, act, how)
 
-    def _countable(self, pinned: Selection) -> Parameters | None:
-        return None if pinned.discard_reason else {"kind": "dead", "without_endpoints": leaves_out_endpoints(pinned)}
+    async def _countable(self, pinned: Selection) -> Parameters | None:
+        if pinned.discard_reason is None:
+            return {"kind": "dead", "without_endpoints": leaves_out_endpoints(pinned)}
+        return None if await reads_by_tenant(self._database, pinned) else {"kind": ANY, "by_id": True}
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         if pinned.discard_reason is not None:

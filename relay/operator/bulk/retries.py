@@ -9,7 +9,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.model.endpoint import is_endpoint
 from relay.operator.bulk.batches import Bulk, Changed, How, make_due
-from relay.operator.jobs.selection import WIDTH, IndexPosition, Selection, Walk, tenant_walk, walk_of
+from relay.operator.jobs.selection import WIDTH, IndexPosition, Selection, Walk, reads_by_tenant, tenant_walk, walk_of
 from relay.rules.operations.report import Report
 from relay.rules.operations.retry import leave_waiting, retryable, waits_for_retry
 from relay.rules.operations.summary import JobSummary
@@ -57,10 +57,8 @@ class Retries(Bulk):
         [rows] = await self._database.transact(("probe_waiters", {"ids": ids})) if ids else [[]]
         return rows
 
-    def _countable(self, pinned: Selection) -> Parameters | None:
-        # The due jobs of an endpoint may wait for its probe, which only the walk finds out.
-        name = pinned.one_destination
-        return {"kind": "retrying"} if name and not is_endpoint(name) else None
+    async def _countable(self, pinned: Selection) -> Parameters:
+        return {"kind": "retrying", "by_id": await reads_by_tenant(self._database, pinned)}
 
     async def _walks(self, pinned: Selection) -> list[Walk]:
         if of_tenant := await tenant_walk(self._database, pinned, waits_for_retry, status="pending"):

@@ -66,11 +66,12 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
         "destinations": with_jobs,
         "failing_ids": [each.failing_id for each in counted],
         "death_ids": [each.death_id for each in counted],
+        "lease_ids": [each.lease_id for each in counted],
     }
     [outbox], registry, jobs, reported, visits = await database.transact(
         ("finding_outbox", {}),
         ("finding_registry", {}),
-        ("finding_jobs", {**named, "cap": status.cap, "running": status.vacuum_holder is None}),
+        ("finding_jobs", {**named, "running": status.vacuum_holder is None}),
         ("replica_findings", {}),
         ("last_visit", {}),
     )

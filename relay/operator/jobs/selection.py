@@ -95,6 +95,18 @@ async def reads_by_tenant(database: Database, selection: Selection) -> bool:
     return any(name == "job_tenant" for (name,) in indexes)
 
 
+async def reads_by_entity(database: Database, selection: Selection) -> bool:
+    """Whether an entity is selected, and the index job_entity exists."""
+    return selection.entity_key is not None and await database.transact(("entity_index", {})) == [[(True,)]]
+
+
+async def of_entity(database: Database, scan: Parameters, *, finished: bool) -> Parameters:
+    """Returns a scan by id that reads only the jobs of its entity; the `finished` ones need job_entity."""
+    rows = await database.fetch("entity_jobs", {**scan, "finished": finished})
+    # No job has the id 0, and without any id the scan would read all jobs.
+    return {**scan, "by_tenant": False, "ids": [row.id for row in rows] or [0]}
+
+
 class IndexPosition(NamedTuple):
     """The job after which a statement continues, under the names of its parameters.
 

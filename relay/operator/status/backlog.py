@@ -80,7 +80,9 @@ async def take(transaction: Transaction, last: Count | None, *, most: int, timeo
     [settings] = await transaction.fetch("backlog_settings", {"timeout": timeout_s and f"{round(1000 * timeout_s)}ms"})
     began_s = time.monotonic()
     rows = await transaction.fetch("backlog_count", {"most": most, "busy_from": BUSY_FROM})
-    took_s, now_s = time.monotonic() - began_s, settings.now.timestamp()
+    # A busy replica reads the reply late. That wait costs the database nothing, so it must not make counts rarer.
+    took_s = max((row.took_s for row in rows), default=time.monotonic() - began_s)
+    now_s = settings.now.timestamp()
     by_name = defaultdict[str, list[Row]](list)
     for row in rows:
         by_name[row.name].append(row)
@@ -102,6 +104,8 @@ def _counted(rows: Sequence[Row]) -> Counted:
     sendable = [row for row in rows if row.why in {"moving", "backoff"}]
     moving = next((row for row in rows if row.why == "moving"), None)
     longest = max((row.longest for row in sendable), default=0)
+    lanes = [each for row in sendable for each in zip(row.busy, row.busy_ids, strict=True)]
+    busy = few([(length, job_id) for length, job_id in lanes if 2 * length >= longest])
     return Counted(
         **{name: sum(getattr(row, name) for row in rows) for name in _SUMMED},
         sendable=sum(row.jobs - row.dead - row.scheduled for row in sendable),
@@ -110,11 +114,12 @@ def _counted(rows: Sequence[Row]) -> Counted:
         queued_s=moving.queued_s if moving else None,
         queued_id=moving.late_id if moving else None,
         longest=longest,
-        busy=few([length for row in sendable for length in row.busy if 2 * length >= longest]),
+        busy=[length for length, _ in busy],
         held={row.why: _held(row) for row in rows if row.queues},
-        lane_ids=[row.late_id for row in rows if row.late_id is not None],
+        lane_ids=[*(row.late_id for row in rows if row.late_id is not None), *(job_id for _, job_id in busy)],
         failing_id=max((row.failing for row in rows if row.failing), default=[None])[-1],
         death_id=max((row.death for row in rows if row.death), default=[None])[-1],
+        lease_id=min((row.lease for row in rows if row.lease), default=[None])[-1],
     )
 
 

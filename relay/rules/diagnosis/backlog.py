@@ -2,10 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from relay.text.counts import counted
 from relay.text.times import duration
+
+T = TypeVar("T")
 
 #: An entity with fewer waiting jobs does not count as busy.
 BUSY_FROM = 100
@@ -31,7 +33,8 @@ class Counted:
 
     `sendable` and `overdue_s` leave out scheduled jobs, and those behind such a job or a dead letter. `queued_s` and
     `queued_id` are about the latest lane that moves and has several jobs. `busy` has the lengths of the busy lanes if
-    they are few. `held` has the fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each.
+    they are few. `held` has the fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each,
+    and of each `busy` lane.
     """
 
     due: int = 0
@@ -53,6 +56,7 @@ class Counted:
     lane_ids: Sequence[int] = ()
     failing_id: int | None = None
     death_id: int | None = None
+    lease_id: int | None = None
     change_per_s: float | None = None
     longest_change_per_s: float | None = None
 
@@ -105,7 +109,7 @@ class Outlook:
         rate = f"{per_s:,.0f}/s" if per_s >= 10 else f"{60 * per_s:,.0f}/min"
         if self.change_per_s > 0:
             return f"grows by {rate}"
-        return f"shrinks by {rate}" + (f", gone in about {duration(self.ends_in_s)}" if self.ends_in_s else "")
+        return f"shrinks by {rate}" + (f", gone in about {_roughly(self.ends_in_s)}" if self.ends_in_s else "")
 
     @property
     def sentence(self) -> str:
@@ -116,15 +120,20 @@ class Outlook:
         return f"{self.trend}; the end depends on {entities}, so more replicas would not help"
 
 
+def _roughly(seconds: float) -> str:
+    """Returns an estimated duration, which has seconds only below two minutes."""
+    return duration(seconds if seconds < 120 else 60 * round(seconds / 60))
+
+
 def notable(outlooks: Mapping[str, Outlook | None]) -> dict[str, Outlook]:
     """Returns the backlogs that are more than the usual work in progress, the largest first."""
     late = [(name, each) for name, each in outlooks.items() if each and (each.late_s or 0.0) >= _NOTABLE_S]
     return dict(sorted(late, key=lambda named: -named[1].jobs))
 
 
-def few(lengths: Sequence[int]) -> Sequence[int]:
-    """Returns the lengths of the busy lanes, or nothing if there are too many to decide the end."""
-    return lengths if len(lengths) <= _FEW else ()
+def few(lanes: Sequence[T]) -> Sequence[T]:
+    """Returns the busy lanes, or nothing if there are too many to decide the end."""
+    return lanes if len(lanes) <= _FEW else ()
 
 
 def baseline(points: Sequence[Point], now_s: float) -> Point | None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -11,6 +12,8 @@ from relay.database.statements import SQL
 from relay.database.store.clock import Clock
 from relay.maintenance.counting import current_count
 from relay.maintenance.gauges import Sampler
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import examine
 from relay.operator.status import backlog
 from relay.operator.status.snapshot import DestinationStatus, status
 from relay.operator.status.traffic import traffic
@@ -20,6 +23,8 @@ from tests.integration.cli.conftest import DEAD, RUNNING, Connection, Insert, Re
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
+EXPIRED = {**RUNNING, "locked_until": YESTERDAY}
+FAILED_OFTEN = {**RUNNING, "claims": "9", "attempts": "9", "created_at": YESTERDAY}
 
 
 @pytest.fixture
@@ -74,6 +79,18 @@ async def test_a_count_is_replaced_only_after_fifty_times_its_duration(
     count = await current_count(pool, every_s=0.0)
     assert count is not None
     assert (count.age_s == 0) == is_replaced
+
+
+@pytest.mark.timed
+async def test_a_busy_event_loop_does_not_make_counts_rarer(pool: Database, connection: Connection) -> None:
+    await add(connection, 1)
+    counting = asyncio.create_task(current_count(pool, every_s=0.0))
+    while not counting.done():
+        time.sleep(0.2)  # noqa: ASYNC251 - stands for a replica's other work
+        await asyncio.sleep(0)
+    count = counting.result()
+    assert count is not None
+    assert 0 < count.took_s < 0.2
 
 
 async def test_replicas_that_start_together_count_once(pool: Database, connection: Connection) -> None:
@@ -168,6 +185,16 @@ async def test_dead_letters_and_other_entities_do_not_hide_a_late_entity(
     assert "late" in {each["entity_key"] for each in found["lanes"]}
 
 
+async def test_each_busy_entity_is_among_the_waiting_ones(relay: Relay, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
+        "SELECT 'billing', 'a', CASE WHEN n <= 300 THEN 'early-' || n ELSE 'warehouse-' || n % 3 END, '{}' "
+        "FROM generate_series(1, 600) AS n"
+    )
+    lanes = (await relay("status", "--json")).json["lanes"]
+    assert sorted(each["entity_key"] for each in lanes) == ["warehouse-0", "warehouse-1", "warehouse-2"]
+
+
 @pytest.mark.usefixtures("replica")
 async def test_newer_retries_do_not_hide_a_job_that_keeps_failing(relay: Relay, insert: Insert) -> None:
     await relay("sync")
@@ -176,6 +203,45 @@ async def test_newer_retries_do_not_hide_a_job_that_keeps_failing(relay: Relay, 
         await insert(claims="9", run_at=f"now() + interval '{minutes} min'", **how)
     [finding] = (await relay("status", "--json")).json["findings"]
     assert finding["cause"].startswith("job 7 has failed 9 times")
+
+
+async def run_many(connection: Connection) -> None:
+    """Adds more running jobs than any count of a destination reads."""
+    await add(connection, 2_100)
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'running', claims = 1, attempts = 1, locked_by = 'r1 1',"
+        " locked_until = now() + interval '1 h'"
+    )
+
+
+@pytest.mark.usefixtures("replica")
+@pytest.mark.parametrize(
+    ("state", "cause"),
+    [(EXPIRED, "a job's lease has expired"), (FAILED_OFTEN, "job 2101 has failed 8 times")],
+    ids=["expired lease", "failing job"],
+)
+async def test_other_running_jobs_hide_no_finding(
+    relay: Relay, insert: Insert, connection: Connection, state: dict[str, str], cause: str
+) -> None:
+    await relay("sync")
+    await run_many(connection)
+    await insert(**state)
+    [finding] = (await relay("status", "--json")).json["findings"]
+    assert finding["cause"].startswith(cause)
+
+
+@pytest.mark.usefixtures("replica")
+async def test_a_transaction_that_holds_vacuum_back_hides_no_expired_lease(
+    relay: Relay, pool: Database, insert: Insert, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.status.vacuum._HELD_S", 0.0)
+    await relay("sync")
+    await insert(**EXPIRED)
+    async with connection.transaction():
+        await connection.execute("SELECT FROM outbox.job FOR UPDATE")
+        found = await examine(pool, Expected({}, 0))
+    assert found.vacuum_holder is not None
+    assert [each.code for each in found.findings] == ["jobs_overdue"]
 
 
 async def test_the_last_error_is_that_of_the_newest_dead_letter(

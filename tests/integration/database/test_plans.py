@@ -21,7 +21,7 @@ from relay.operator.findings.reading import may_have_findings
 from relay.operator.jobs.selection import Selection
 from tests.integration.database.backlog import fill, fill_unseen, freeze
 from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
+from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
 MANY, FEW = 30_000, 200
@@ -34,7 +34,7 @@ SCAN: Parameters = {
 }  # fmt: skip
 MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
 LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None, "late_ids": [1]}
-NAMED: Parameters = {"destinations": list(DESTINATIONS), "failing_ids": [1], "death_ids": [1]}
+NAMED: Parameters = {"destinations": list(DESTINATIONS), "failing_ids": [1], "death_ids": [1], "lease_ids": [1]}
 EARLIER: Parameters = {
     "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
 }  # fmt: skip
@@ -238,7 +238,8 @@ CASES = {
     "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
-    "finding_jobs": given("finding_jobs", {**NAMED, "cap": 10, "running": True}, extra=400),
+    "id_after": given("id_after", {"after_id": 0, "width": 64}),
+    "finding_jobs": given("finding_jobs", {**NAMED, "running": True}, extra=400),
     "finding_topics": given("finding_topics", {"destinations": ["backoff"], "least": 3}, extra=400),
     "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_outbox": given("finding_outbox", {}),
@@ -398,9 +399,19 @@ def test_a_full_pass_reads_the_indexes_of_unfinished_jobs(large: Planner, mode: 
     assert (indexes(plan), scanned(plan)) == (named_indexes("unfinished_ids"), set())
 
 
+SELECTED: Parameters = {
+    **Selection().filters,
+    **dict.fromkeys(("error", "limit", "after_id", "up_to")),
+    "max_ages_s": "{}",
+    "kind": "waiting",
+    "by_id": False,
+}
 COUNTS: dict[str, Parameters] = {
     "backlog_count": {"most": 10**7, "busy_from": 100},
-    "count_selected": {**Selection().filters, "error": None, "max_ages_s": "{}", "kind": "waiting"},
+    "count_selected": SELECTED,
+    "count_selected, with a limit": {**SELECTED, "limit": 100_000},
+    "count_selected, retries": {**SELECTED, "kind": "retrying"},
+    "count_selected, dead": {**SELECTED, "kind": "dead"},
 }
 
 
@@ -410,9 +421,9 @@ def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, name:
     [[pages]] = large.fetch("SELECT pg_total_relation_size('outbox.job') / 8192")
     with large.knowing(statistics):
         large.explain("backlog_settings", {"timeout": None}, "generic", analyze=True)
-        plan = large.explain(name, COUNTS[name], "generic", analyze=True)
+        plan = large.explain(name.split(",", maxsplit=1)[0], COUNTS[name], "generic", analyze=True)
     assert "job" not in scanned(plan)
-    assert "job_pkey" not in indexes(plan)
+    assert "job_pkey" not in {node.get("Index Name") for node in nodes(plan) if node["Actual Loops"]}
     assert buffers(plan) <= pages
 
 

@@ -2,10 +2,10 @@
 -- letter, and the earliest end of a lease. Each of the first two comes with its last error. `dead_since` is when the first
 -- dead letter died.
 --
--- `failing_ids` and `death_ids` have, for each destination, the choice of a full count, or null. They compete with the
--- jobs that this statement finds, since the count may be a minute old. It looks at the dead letters at both ends.
+-- `failing_ids`, `death_ids` and `lease_ids` have, for each destination, the choice of a full count, or null. They compete
+-- with the jobs that this statement finds, since the count may be a minute old. It looks at the dead letters at both ends.
 --
--- The job that has failed most often is chosen among the five retries at each end of each range, and `cap` running jobs.
+-- The job that has failed most often is chosen among the five retries at each end of each range, and all running jobs.
 -- Its backoff is the longest, so it is at the far end for most of the time. Running jobs are read only with `running`,
 -- since job_running has a dead entry for every delivered job while vacuum is held back.
 --
@@ -21,18 +21,18 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
                   WHERE a.job_id = worst.id AND a.attempt = 1
                   ORDER BY a.claim DESC
                   LIMIT 1), worst.due_since) AS failing_since,
-       dead.id AS dead_id, dead.first_at AS dead_since, running.lease_end,
+       dead.id AS dead_id, dead.first_at AS dead_since,
+       least(running.lease_end, (SELECT k.locked_until FROM outbox.job k WHERE k.id = n.lease_id)) AS lease_end,
        f.failed_at AS failure_at, f.error_class AS failure_error_class, f.detail AS failure_detail,
        f.trace_id AS failure_trace_id,
        d.failed_at AS death_at, d.error_class AS death_error_class, d.detail AS death_detail, d.trace_id AS death_trace_id
-  FROM unnest(%(destinations)s::text[], %(failing_ids)s::bigint[], %(death_ids)s::bigint[])
-       AS n (name, failing_id, death_id)
+  FROM unnest(%(destinations)s::text[], %(failing_ids)s::bigint[], %(death_ids)s::bigint[], %(lease_ids)s::bigint[])
+       AS n (name, failing_id, death_id, lease_id)
  CROSS JOIN LATERAL (
-       SELECT min(c.locked_until) AS lease_end, array_agg(c.id) FILTER (WHERE c.attempts > 1) AS retries
-         FROM (SELECT j.id, j.attempts, j.locked_until
-                 FROM outbox.job j
-                WHERE j.status = 'running' AND j.destination = n.name AND %(running)s::boolean
-                LIMIT %(cap)s) c) running
+       SELECT min(j.locked_until) AS lease_end,
+              -(max(ARRAY[j.attempts, -j.id]) FILTER (WHERE j.attempts > 1))[2] AS retry_id
+         FROM outbox.job j
+        WHERE j.status = 'running' AND j.destination = n.name AND %(running)s::boolean) running
   LEFT JOIN LATERAL (
        SELECT c.id, c.attempts, coalesce(c.scheduled_at, c.created_at) AS due_since
          FROM (SELECT e.*
@@ -53,11 +53,7 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
                         ORDER BY k.run_at DESC, k.id DESC
                         LIMIT 5)) e
                 UNION ALL
-               SELECT r.*
-                 FROM unnest(running.retries) AS i (id)
-                CROSS JOIN LATERAL (
-                      SELECT k.id, k.attempts - 1, k.scheduled_at, k.created_at FROM outbox.job k WHERE k.id = i.id LIMIT 1
-                      ) r
+               SELECT k.id, k.attempts - 1, k.scheduled_at, k.created_at FROM outbox.job k WHERE k.id = running.retry_id
                 UNION ALL
                SELECT k.id, k.attempts, k.scheduled_at, k.created_at
                  FROM outbox.job k

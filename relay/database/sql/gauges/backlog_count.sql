@@ -8,10 +8,12 @@
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. `late_id` is the
 -- last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are at least half
--- as long as the `longest`, and have at least `busy_from` jobs. `failing` and `death` are pairs that end with the id of
--- the retry with the most attempts, and of the newest dead letter.
+-- as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each. `failing`, `death`
+-- and `lease` are pairs that end with the id of the retry with the most attempts, of the newest dead letter, and of the
+-- job whose lease expired first.
 --
--- Runs after backlog_settings.sql. The cost grows with the backlog, and with the dead entries of these indexes.
+-- Runs after backlog_settings.sql. The cost grows with the backlog, and with the dead entries of these indexes. `took_s`
+-- is the statement's time on the server.
 --
 -- locks   none.
 -- index   job_due, job_running, job_lane, job_dead and job_unrouted as one bitmap, so that each page of the table is read
@@ -34,8 +36,9 @@ WITH lane AS (
            min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached) AS late_since,
            max(j.id) AS last_id,
            max(ARRAY[j.attempts, j.id]) FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
-           max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death
-      FROM (SELECT k.id, k.attempts, k.finished_at, coalesce(k.destination, '') COLLATE "C" AS destination,
+           max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,
+           min(ARRAY[date_part('epoch', j.locked_until)::bigint, j.id]) FILTER (WHERE j.locked_until < now()) AS lease
+      FROM (SELECT k.id, k.attempts, k.finished_at, k.locked_until, coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL THEN k.entity_key END COLLATE "C" AS entity_key,
                    CASE WHEN k.status <> 'pending' THEN k.status
                         WHEN k.run_at <= now() THEN 'due'
@@ -65,7 +68,8 @@ counted AS (
            FILTER (WHERE l.is_lane AND l.jobs > 1 AND l.late_since IS NOT NULL) AS late,
            coalesce(max(l.jobs) FILTER (WHERE l.is_lane), 0) AS longest,
            array_agg(l.jobs) FILTER (WHERE l.is_lane AND l.jobs >= %(busy_from)s) AS lengths,
-           max(l.failing) AS failing, max(l.death) AS death
+           array_agg(l.last_id) FILTER (WHERE l.is_lane AND l.jobs >= %(busy_from)s) AS last_ids,
+           max(l.failing) AS failing, max(l.death) AS death, min(l.lease) AS lease
       FROM lane l
      GROUP BY 1, 2
 ),
@@ -80,6 +84,9 @@ SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.block
        p.behind, greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,
        extract(epoch FROM now() - p.queued_since)::float8 AS queued_s, p.late[2] AS late_id, p.longest,
-       ARRAY(SELECT n FROM unnest(p.lengths) AS n WHERE 2 * n >= p.longest) AS busy, p.failing, p.death, p.jobs_read
+       ARRAY(SELECT n FROM unnest(p.lengths) AS n WHERE 2 * n >= p.longest) AS busy,
+       ARRAY(SELECT b.id FROM unnest(p.lengths, p.last_ids) AS b (n, id) WHERE 2 * b.n >= p.longest) AS busy_ids,
+       p.failing, p.death, p.lease, p.jobs_read,
+       extract(epoch FROM clock_timestamp() - statement_timestamp())::float8 AS took_s
   FROM placed p
  WHERE p.is_known OR p.place <= 200
