@@ -167,7 +167,8 @@ receivers: $(READY) ## run the code of docs/receive in every language (Debian: s
 browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-get install chromium nginx-light npm); QUICK=1: fewer windows
 	@$(BIN)/pytest $(SHORT) tests/release/browser/test_stories.py tests/release/browser/test_proxied.py \
 		tests/release/browser/test_endpoint_pages.py tests/release/browser/test_missing_order.py \
-		tests/release/browser/test_databases.py tests/release/browser/test_sleep.py tests/release/browser/portal
+		tests/release/browser/test_search.py tests/release/browser/test_databases.py tests/release/browser/test_sleep.py \
+		tests/release/browser/portal
 
 # The clouds' libraries look for a metadata address, so they get no network. Others than root need a user namespace.
 OFFLINE = unshare --net $(if $(filter 0,$(shell id -u)),,--map-current-user --keep-caps) sh -c 'ip link set lo up && exec "$$@"' -

@@ -1,10 +1,10 @@
-"""Lists jobs in any status, page by page. The cost of a page does not depend on the number of jobs."""
+"""Lists jobs in any status, page by page. The cost of a page does not depend on the length of the history."""
 
 import base64
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -16,7 +16,7 @@ from relay.model.discard import DiscardReason
 from relay.model.endpoint import EndpointLabel
 from relay.operator.jobs.endpoint_labels import labelled
 from relay.operator.jobs.payload_search import matching_payloads
-from relay.operator.jobs.selection import IndexPosition, Selection, reads_by_tenant
+from relay.operator.jobs.selection import IndexPosition, Selection, of_entity, reads_by_entity, reads_by_tenant
 from relay.operator.jobs.single import MOST, REACH
 from relay.text.times import EARLIEST, LATEST, TimeRange
 
@@ -45,6 +45,8 @@ _MOST_PAGES = 100
 COUNTED = 500
 # How many payloads one page examines.
 PAYLOADS = 1_000
+# How many `open_jobs` a page has at most.
+_OPEN = 100
 # A list begins this far outside its range, so that the jobs of short transactions come in order; see id_at.sql.
 _SLACK = timedelta(minutes=1)
 # For each walk by id: the opposite one, and the position after which it finds nothing.
@@ -84,6 +86,9 @@ class JobPage:
 
     If the page is not `complete`, the search stopped early to bound its cost, and the next page continues it.
     `payloads` counts those that were examined. `range` is None without `since` and `until`.
+
+    The first page of an entity's jobs in any status has in `open_jobs` the unfinished and dead ones that only later
+    pages will list, the newest first and at most 100.
     """
 
     jobs: list[ListedJob]
@@ -91,6 +96,7 @@ class JobPage:
     cursor: str | None
     payloads: int = 0
     range: TimeRange | None = None
+    open_jobs: list[ListedJob] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +136,7 @@ async def list_jobs(
     """
     [[(now,)]] = await database.transact(("now", {}))
     ids, found_all = None, True
-    by_entity = key is None and await _reads_by_entity(database, selection)
+    by_entity = key is None and await reads_by_entity(database, selection)
     by_tenant = not by_entity and await reads_by_tenant(database, selection)
     if key is not None and by_tenant:
         selection = replace(selection, idempotency_key=key)
@@ -163,26 +169,24 @@ async def list_jobs(
     return JobPage(jobs, complete, cursor, examined if payload else 0, selection.time_range(now))
 
 
+async def with_open_jobs(database: Database, selection: Selection, page: JobPage) -> JobPage:
+    """Returns the first page of an entity's jobs with its `open_jobs`, however many newer jobs there are."""
+    [[(now,)]] = await database.transact(("now", {}))
+    scan = await _scan(database, selection, now, by_tenant=False, status=None, after=IndexPosition(LARGEST_ID))
+    scan = await of_entity(database, {**scan, "most": len(page.jobs) + _OPEN, "width": WIDTH}, finished=False)
+    listed = {job.id for job in page.jobs}
+    jobs = [row.into(ListedJob) for row in await database.fetch("jobs", scan) if row.matches and row.id not in listed]
+    return replace(page, open_jobs=await labelled(database, jobs[:_OPEN]))
+
+
 def width_of(selection: Selection, *, by_tenant: bool) -> int:
     """Returns how many jobs one page scans in each direction."""
     return _NARROW_WIDTH if selection.error or selection.exact_error or by_tenant else WIDTH
 
 
-async def _reads_by_entity(database: Database, selection: Selection) -> bool:
-    """Whether an entity is selected, and the index job_entity exists."""
-    return selection.entity_key is not None and await database.transact(("entity_index", {})) == [[(True,)]]
-
-
-async def _of_entity(database: Database, scan: Mapping[str, Any], *, finished: bool) -> Parameters:
-    """Returns a scan by id that reads only the jobs of its entity; the `finished` ones need job_entity."""
-    rows = await database.fetch("entity_jobs", {**scan, "finished": finished})
-    # No job has the id 0, and without any id the scan would read all jobs.
-    return {**scan, "by_tenant": False, "ids": [row.id for row in rows] or [0]}
-
-
 async def _scanned(database: Database, scan: Mapping[str, Any]) -> list[Row]:
     if scan["by_entity"] and scan["walk"] in _OPPOSITE:
-        scan = await _of_entity(database, scan, finished=True)
+        scan = await of_entity(database, scan, finished=True)
     return await database.fetch("jobs", scan)
 
 
@@ -198,9 +202,9 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
         {**await _scan(database, selection, now, by_tenant=by_tenant, status=each), **limits} for each in STATUSES
     ]
     if selection.entity_key is not None:
-        finished = await _reads_by_entity(database, selection)
+        finished = await reads_by_entity(database, selection)
         from_top = {**usual[0], "walk": "newest", **IndexPosition(LARGEST_ID)._asdict()}
-        own = await _of_entity(database, from_top, finished=finished)
+        own = await of_entity(database, from_top, finished=finished)
         usual = [
             {**own, "status": each["status"]} if finished or STATUSES[each["status"]] != "newest" else each
             for each in usual

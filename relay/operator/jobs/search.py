@@ -29,26 +29,30 @@ async def search(
 ) -> JobPage:
     """Like `list_jobs`, but goes on until it has `most` jobs, has read so many `pages`, or `stop` is set.
 
-    Without a limit of `pages`, a key that none of the unfinished and the newest jobs has is sought among all.
+    A key that none of the unfinished and the newest jobs has is sought among all, unless the caller wants one page and
+    no `progress`.
     """
+    goes_on = pages != 1 or progress is not unobserved
     page = await list_jobs(database, selection, most=most, after=after, **how)
-    if pages is None and how.get("key") and not (page.jobs or page.complete or page.cursor or has_index(how["status"])):
+    if goes_on and how.get("key") and not (page.jobs or page.complete or page.cursor or has_index(how["status"])):
         # Upwards by id, like the list of a key, so that the cursors of both mean the same.
         selection, how = replace(selection, idempotency_key=how["key"]), {**how, "key": None, "sort": "oldest"}
         page = await list_jobs(database, selection, most=most, after=after, **how)
-    if page.complete or pages == 1:
+    if page.complete or not goes_on:
         return page
     selection, _ = await resolve_range(database, selection)
     by_tenant = await reads_by_tenant(database, selection)
     reads_all = not (by_tenant or selection.since or selection.until or after or has_index(how["status"]))
     total = await estimated_jobs(database) if reads_all else None
     for read in count(1):
-        if page.complete or page.cursor is None or read == pages or (stop is not None and stop.is_set()):
+        if page.complete or page.cursor is None:
             break
         if how.get("payload"):
             progress("payloads examined", page.payloads, None)
         else:
             progress("jobs examined", read * width_of(selection, by_tenant=by_tenant), total)
+        if read == pages or (stop is not None and stop.is_set()):
+            break
         more = await list_jobs(database, selection, most=most - len(page.jobs), after=parse_cursor(page.cursor), **how)
         page = replace(more, jobs=page.jobs + more.jobs, payloads=page.payloads + more.payloads)
     return page

@@ -215,6 +215,8 @@ class Api(InDatabase):
         most = number(query.get("limit", "50"), "limit", _LARGEST_PAGE)
         filters, after = filters_in(query, JOB_FILTERS), cursor(query)
         page = await self._service.jobs(filters, role, after=after, most=most)
+        if after is None:
+            page = await self._service.with_open_jobs(page, filters)
         if filters.keys() == {"key"} and after is None:
             page = await deprecated.or_by_id(self._service, page, filters["key"])
         return ApiResponse(await deprecated.jobs(self._service, page) if "key" in filters else page)

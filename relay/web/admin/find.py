@@ -29,6 +29,12 @@ async def meanings(service: AdminService, sought: str) -> list[Meaning]:
     return [Meaning(kind, path) for kind, path in paths.items() if path]
 
 
+async def unsearched_history(service: AdminService, sought: str) -> str | None:
+    """Returns the path of the list that searches on for an entity, unless its first page has examined all jobs."""
+    page = await service.jobs({"entity": sought}, None, after=None, most=1)
+    return None if page.complete else jobs_path(entity=sought)
+
+
 async def _by_id(service: AdminService, sought: str) -> str | None:
     found = await service.listed_by_id(sought)
     return f"/jobs/{found[0].id}" if found else None

@@ -40,6 +40,6 @@ def codes_by_destination(findings: Sequence[Finding]) -> dict[str, list[Code]]:
 
 
 def troubled_first(destinations: Sequence[DestinationView], findings: Sequence[Finding]) -> list[DestinationView]:
-    """Sorts destinations: those with a critical finding, then those with a warning, then the others."""
-    ranks = {each.destination: each.level == "warning" for each in reversed(findings)}
-    return sorted(destinations, key=lambda each: ranks.get(each.status.name, 2))
+    """Sorts destinations: those with a finding in the order of their first one, and then the others."""
+    ranks = {name: rank for rank, name in enumerate(codes_by_destination(findings))}
+    return sorted(destinations, key=lambda each: ranks.get(each.status.name, len(ranks)))

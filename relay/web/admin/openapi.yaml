@@ -140,9 +140,10 @@ paths:
       description: >-
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
         destination, entity and id. With a `status` other than done and discarded, the search goes on until the page is
-        full. Otherwise, or with `sort` or `payload`, one request examines at most 10,000 jobs (2,500 with `error` or
-        `tenant`), or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
-        until `cursor` is null.
+        full. Otherwise, or with `payload`, one request examines at most 10,000 jobs (2,500 with `error` or `tenant`),
+        or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty.
+        Continue until `cursor` is null. With `entity`, the first page has the older unfinished and dead jobs in
+        `open_jobs`.
       parameters:
         - name: status
           in: query

@@ -16,11 +16,12 @@ from relay.operator.capture.listing import FAULTS_COUNTED
 from relay.operator.endpoints.scope import is_name
 from relay.operator.jobs.listing import WAITING
 from relay.operator.jobs.tail import WIDTH
+from relay.operator.progress import LastProgress
 from relay.operator.status.snapshot import Forecast
 from relay.operator.status.traffic import PERIODS
 from relay.rules.diagnosis.backlog import notable
 from relay.web.admin.access import Session
-from relay.web.admin.find import meanings
+from relay.web.admin.find import meanings, unsearched_history
 from relay.web.admin.findings import codes_by_destination, troubled_first
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import jobs_path
@@ -147,8 +148,10 @@ class OutboxPages(Pages):
             # Deliveries to the healthy endpoints would fill the first pages, and hide the few jobs that wait.
             return self._guard.redirect(jobs_path(status=WAITING, destination=ALL_ENDPOINTS))
         filters = filters_in(query, JOB_FILTERS)
-        after = cursor(query)
-        page = await self._service.jobs(filters, session.role, after=after, most=_SHOWN, pages=_PAGES if after else 1)
+        after, progress = cursor(query), LastProgress()
+        page = await self._service.jobs(
+            filters, session.role, after=after, most=_SHOWN, pages=_PAGES if after else 1, progress=progress
+        )
         shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
         following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
         return self._templating.page(
@@ -158,6 +161,7 @@ class OutboxPages(Pages):
             selected=selection(filters),
             page=page,
             following=following,
+            progress=progress,
             counts=await self._service.job_counts(shared),
             shared=shared,
             names=await self._service.destination_names(),
@@ -170,6 +174,8 @@ class OutboxPages(Pages):
         found = await meanings(self._service, sought)
         if len(found) == 1:
             return self._guard.redirect(found[0].path)
+        if not found and (path := await unsearched_history(self._service, sought)):
+            return self._guard.redirect(path)
         return self._templating.page(session, "find.html", 200 if found else 409, sought=sought, meanings=found)
 
     async def job(self, request: Request, session: Session) -> Response:

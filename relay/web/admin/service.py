@@ -36,11 +36,13 @@ from relay.operator.jobs.listing import (
     ListedJob,
     count_jobs,
     list_jobs,
+    with_open_jobs,
 )
 from relay.operator.jobs.search import has_index, search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import Cancelled, JobDetails, Jobs, with_request, without_responses
 from relay.operator.jobs.tail import EndedAttempt, newest
+from relay.operator.progress import Progress, unobserved
 from relay.operator.status.audit_log import Operation, audit_log
 from relay.operator.status.endpoint_summary import EndpointSummary
 from relay.operator.status.sleep import Asleep
@@ -227,6 +229,7 @@ class AdminService:
         most: int,
         without_endpoints: bool = False,
         pages: int = 1,
+        progress: Progress = unobserved,
     ) -> JobPage:
         """Returns some of the jobs that match the filters in JOB_FILTERS.
 
@@ -242,12 +245,11 @@ class AdminService:
         texts: dict[str, Any] = {name: filters.get(name) for name in ("key", "payload")}
         due = chosen(filters, "due", DUE_FILTERS)
         selected = replace(selection(filters), without_endpoints=without_endpoints)
-        limit = None if has_index(how["status"]) and not (texts["payload"] or how["sort"]) else pages
+        limit = None if has_index(how["status"]) and not texts["payload"] else pages
+        how |= {"due": due, "progress": progress, **texts}
         try:
             with traced_to(filters.items):
-                return await search(
-                    self._database, selected, most=most, pages=limit, after=after, reach=REACH, due=due, **how, **texts
-                )
+                return await search(self._database, selected, most=most, pages=limit, after=after, reach=REACH, **how)
         except INVALID_VALUES as error:
             if after is None:
                 raise
@@ -255,6 +257,12 @@ class AdminService:
             raise HTTPException(400, "cursor: this is not the cursor of a page") from error
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
+
+    async def with_open_jobs(self, page: JobPage, filters: Mapping[str, str]) -> JobPage:
+        """Returns a first page with its `open_jobs`, if it is one of an entity's history."""
+        if page.cursor is None or "entity" not in filters or filters.keys() & {"status", "due", "key", "payload"}:
+            return page
+        return await with_open_jobs(self._database, selection(filters), page)
 
     async def job_counts(self, filters: Mapping[str, str]) -> dict[str, JobCount]:
         """Returns how many jobs of each status match; nothing for a search by key or payload, which costs more."""

@@ -11,7 +11,7 @@ from relay.operator.jobs import listing
 from relay.operator.jobs.listing import JobPage, count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.search import search
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay
 from tests.support.pages import ROOT
 
 [INDEX] = re.findall(r"CREATE INDEX CONCURRENTLY job_entity[^;]+", (ROOT / "docs/operate/jobs.md").read_text())
@@ -79,6 +79,32 @@ async def test_with_the_documented_index_each_page_has_a_job_of_the_entity(
     first = await list_jobs(pool, ORDER, most=3, sort=sort)
     rest = await list_jobs(pool, ORDER, most=3, sort=sort, after=parse_cursor(str(first.cursor)))
     assert (ids_of(first) + ids_of(rest), rest.cursor) == (sorted(order, reverse=sort == "newest"), None)
+
+
+@pytest.mark.parametrize("sort", ["newest", "oldest"])
+@pytest.mark.parametrize("status", ["waiting", "pending", "blocked", "running", "dead", "unrouted"])
+async def test_the_history_fills_no_page_of_open_jobs_in_the_order_of_their_ids(
+    pool: Database, insert: Insert, monkeypatch: pytest.MonkeyPatch, status: str, sort: str
+) -> None:
+    monkeypatch.setattr(listing, "WIDTH", 2)
+    state = {"blocked": {"status": "'blocked'"}, "running": RUNNING, "dead": DEAD}.get(status, {})
+    ids = []
+    for key in "bca":
+        await insert(**DONE)
+        ids.append(await insert(None if status == "unrouted" else "billing", key, topic="a", **state))
+        await insert(**DONE)
+    first = await list_jobs(pool, Selection(), most=2, status=status, sort=sort)
+    rest = await list_jobs(pool, Selection(), most=2, status=status, sort=sort, after=parse_cursor(str(first.cursor)))
+    assert (ids_of(first) + ids_of(rest), rest.cursor) == (sorted(ids, reverse=sort == "newest"), None)
+
+
+async def test_a_running_job_is_found_behind_more_than_a_page_of_others(
+    pool: Database, insert: Insert, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(listing, "WIDTH", 2)
+    *_, last = [await insert(name, **RUNNING) for name in ("billing", "billing", "billing", "search")]
+    page = await search(pool, Selection(destination="search"), most=9, pages=None, status="running")
+    assert ids_of(page) == [last]
 
 
 async def test_the_check_accepts_the_documented_index(relay: Relay, connection: Connection) -> None:

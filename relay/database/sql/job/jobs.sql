@@ -4,12 +4,13 @@
 --
 -- `walk` selects the index and so the order: `newest` and `oldest` are all jobs by id, `ids` are those with these ids,
 -- `due` are pending jobs, `lanes` are unfinished jobs with an entity key; `dead`, `unrouted` and `running` are the jobs
--- in that status. Of the running jobs only the first `width` by destination are scanned.
+-- in that status. No index has the running jobs by id, so each page reads all of them.
 --
 -- With `by_tenant`, `newest` and `oldest` scan only the jobs of `tenant`. That needs job_tenant, which only installations
 -- with endpoints have. The second bound on the id lets the others plan these two branches, which they never run.
 --
 -- If `ids` has any, `newest` and `oldest` scan only those, which entity_jobs.sql has found from the same position on.
+-- Otherwise, with a `status` that has an index, they scan only the jobs in it; the cost then grows with their number.
 --
 -- The dead jobs of endpoints can be very many. So with `without_endpoints` or a `tenant`, `dead` reads the ranges before
 -- and behind the endpoints, whose names continue in hexadecimal, and between them those of the tenant's endpoints.
@@ -41,13 +42,46 @@ WITH past_endpoints AS MATERIALIZED (
 of_tenant AS MATERIALIZED (
     SELECT e.name FROM outbox.endpoint e WHERE e.tenant = %(tenant)s::text
 ),
+by_id AS NOT MATERIALIZED (
+    SELECT CASE WHEN %(walk)s::text NOT IN ('newest', 'oldest') OR %(by_tenant)s::boolean THEN 'none'
+                WHEN cardinality(%(ids)s::bigint[]) > 0 THEN 'ids'
+                WHEN %(status)s::text NOT IN ('done', 'discarded') THEN 'status'
+                ELSE 'all' END AS reads
+),
+in_status AS MATERIALIZED (
+    SELECT s.id
+      FROM ((SELECT k.id, k.destination, k.entity_key FROM outbox.job k
+              WHERE %(status)s::text IN ('pending', 'waiting') AND k.status = 'pending'
+              ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id OFFSET 0)
+             UNION ALL
+            (SELECT k.id, k.destination, k.entity_key FROM outbox.job k
+              WHERE %(status)s::text IN ('blocked', 'waiting') AND k.holds_lane AND k.entity_key IS NOT NULL
+                AND (k.status = 'blocked') IS TRUE
+              ORDER BY k.destination, k.entity_key, k.id OFFSET 0)
+             UNION ALL
+            (SELECT k.id, k.destination, k.entity_key FROM outbox.job k
+              WHERE %(status)s::text = 'running' AND k.status = 'running'
+              ORDER BY k.destination, k.entity_key OFFSET 0)
+             UNION ALL
+            (SELECT k.id, k.destination, k.entity_key FROM outbox.job k
+              WHERE %(status)s::text = 'dead' AND k.status = 'dead'
+              ORDER BY k.destination, k.id OFFSET 0)
+             UNION ALL
+            (SELECT k.id, k.destination, k.entity_key FROM outbox.job k
+              WHERE %(status)s::text = 'unrouted' AND k.status = 'unrouted'
+             OFFSET 0)) s
+     WHERE CASE WHEN %(walk)s::text = 'newest' THEN s.id < %(after_id)s::bigint ELSE s.id > %(after_id)s::bigint END
+       AND (coalesce(%(destination)s::text, 'ep.*') = 'ep.*' OR s.destination = %(destination)s::text)
+       AND (%(entity_key)s::text IS NULL OR s.entity_key = %(entity_key)s::text)
+     ORDER BY CASE WHEN %(walk)s::text = 'newest' THEN -s.id ELSE s.id END
+     LIMIT %(width)s
+),
 scanned AS MATERIALIZED (
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.id DESC) AS ordinal
        FROM outbox.job j
-      WHERE %(walk)s::text = 'newest' AND NOT %(by_tenant)s::boolean AND j.id < %(after_id)s::bigint
-        AND cardinality(%(ids)s::bigint[]) = 0
+      WHERE %(walk)s::text = 'newest' AND (SELECT b.reads FROM by_id b) = 'all' AND j.id < %(after_id)s::bigint
       ORDER BY j.id DESC
       LIMIT %(width)s)
      UNION ALL
@@ -55,8 +89,7 @@ scanned AS MATERIALIZED (
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY j.id) AS ordinal
        FROM outbox.job j
-      WHERE %(walk)s::text = 'oldest' AND NOT %(by_tenant)s::boolean AND j.id > %(after_id)s::bigint
-        AND cardinality(%(ids)s::bigint[]) = 0
+      WHERE %(walk)s::text = 'oldest' AND (SELECT b.reads FROM by_id b) = 'all' AND j.id > %(after_id)s::bigint
       ORDER BY j.id
       LIMIT %(width)s)
      UNION ALL
@@ -90,8 +123,9 @@ scanned AS MATERIALIZED (
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
            row_number() OVER (ORDER BY CASE WHEN %(walk)s::text = 'newest' THEN -j.id ELSE j.id END) AS ordinal
        FROM outbox.job j
-      WHERE %(walk)s::text IN ('newest', 'oldest') AND cardinality(%(ids)s::bigint[]) > 0
-        AND j.id = ANY (%(ids)s::bigint[]))
+      WHERE (SELECT b.reads FROM by_id b) IN ('ids', 'status')
+        AND j.id = ANY (CASE WHEN cardinality(%(ids)s::bigint[]) > 0 THEN %(ids)s::bigint[]
+                             ELSE ARRAY(SELECT i.id FROM in_status i) END))
      UNION ALL
     (SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts,
            j.created_at, j.run_at, j.finished_at, j.priority, j.discard_reason, j.superseded_by, j.tenant,
@@ -167,8 +201,10 @@ scanned AS MATERIALIZED (
                FROM outbox.job j
               WHERE %(walk)s::text = 'running' AND j.status = 'running'
               ORDER BY j.destination, j.entity_key
-              LIMIT %(width)s) r
-      WHERE r.id > %(after_id)s::bigint)
+             OFFSET 0) r
+      WHERE r.id > %(after_id)s::bigint
+      ORDER BY r.id
+      LIMIT %(width)s)
 ),
 found AS MATERIALIZED (
     SELECT s.*, f.matches, h.in_scope AND s.ordinal = %(width)s AS more

@@ -57,6 +57,22 @@ function refreshEvery(ms, show) {
   }, ms);
 }
 
+// The total is PostgreSQL's estimate, so a search may pass it.
+function showProgress(notice, done, seconds) {
+  const total = Number(notice.dataset.total);
+  const bar = notice.querySelector("progress");
+  const number = (value) => value.toLocaleString("en");
+  let text = `${number(done)} ${notice.dataset.what}`;
+  if (done < total) {
+    Object.assign(bar, { max: total, value: done });
+    text = `${number(done)} of about ${number(total)} ${notice.dataset.what}`;
+    if (seconds) text += `, ${Math.ceil((seconds * (total - done)) / done)} s left`;
+  } else {
+    bar.removeAttribute("value");
+  }
+  notice.querySelector("span").textContent = text;
+}
+
 // Follows the link to the next page, and collects the matches, until the search ends or the list is full. Columns and
 // buttons depend on the rows, so the page that has the first match replaces this one.
 async function continueSearch(notice) {
@@ -68,8 +84,13 @@ async function continueSearch(notice) {
   const status = document.querySelector("p[role=status]");
   notice.querySelector("button").addEventListener("click", () => stop.abort());
   notice.hidden = false;
+  let done = Number(notice.dataset.done);
+  showProgress(notice, done, 0);
   try {
-    for (let steps = 1; matches(document).length < MOST_MATCHES; steps++) {
+    while (matches(document).length < MOST_MATCHES) {
+      const searching = `${matches(document).length} shown; the search goes on.`;
+      // A screen reader would read an unchanged text again.
+      if (status.textContent !== searching) status.textContent = searching;
       const response = await fetch(next(document), { redirect: "error", signal: stop.signal });
       if (!response.ok) throw new Error(String(response.status));
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
@@ -79,8 +100,8 @@ async function continueSearch(notice) {
       else document.getElementById("jobs").append(...found);
       document.querySelector("nav.pages").replaceWith(page.querySelector("nav.pages"));
       if (!page.getElementById("search")) break;
-      const seconds = Math.round((Date.now() - began) / 1000);
-      notice.querySelector("span").textContent = `Searching older jobs: step ${steps + 1}, ${seconds} s…`;
+      done += Number(page.getElementById("search").dataset.done);
+      showProgress(notice, done, (Date.now() - began) / 1000);
     }
     status.textContent = `${matches(document).length} shown; ${next(document) ? "the next page continues" : "the search has ended"}.`;
   } catch {

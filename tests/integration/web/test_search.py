@@ -1,0 +1,57 @@
+"""The API and the dashboard find an entity or a key behind more jobs than one page examines."""
+
+import re
+
+import httpx
+import pytest
+
+from relay.operator.jobs import listing
+from relay.web.admin import service
+from tests.conftest import Connection
+from tests.integration.web.dashboard import TOKENS
+from tests.integration.web.test_counts import listed
+
+# The jobs 1 to 4 of order 42 are followed by 50 others, and by one more of it.
+HISTORY = """
+INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, status, holds_lane, finished_at)
+SELECT 'billing', 'a', CASE WHEN n <= 4 OR n = 55 THEN 'order-42' ELSE 'order-' || 100 + n END, 'key-' || n, '{}',
+       s.status, s.status <> 'done', CASE WHEN s.status IN ('done', 'dead') THEN now() END
+  FROM generate_series(1, 55) AS n,
+       LATERAL (SELECT CASE WHEN n = 2 THEN 'dead' WHEN n = 3 THEN 'blocked' WHEN n IN (4, 55) THEN 'pending'
+                            ELSE 'done' END AS status) s
+"""
+
+
+@pytest.fixture(autouse=True)
+async def history(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listing, "WIDTH", 10)
+    monkeypatch.setattr(service, "REACH", 10)
+    async with connection.transaction():
+        await connection.execute("SET LOCAL session_replication_role = replica")
+        await connection.execute(HISTORY.encode())
+
+
+async def test_the_first_page_of_an_entity_has_its_older_open_jobs_apart(viewer: httpx.AsyncClient) -> None:
+    bearer = {"Authorization": f"Bearer {TOKENS['viewer']}"}
+    pages = [(await viewer.get("/admin/api/v1/jobs?entity=order-42", headers=bearer)).json()]
+    while cursor := pages[-1]["cursor"]:
+        pages.append((await viewer.get(f"/admin/api/v1/jobs?entity=order-42&cursor={cursor}", headers=bearer)).json())
+    assert [[job["id"] for job in page["open_jobs"]] for page in pages] == [[4, 3, 2], [], [], [], [], []]
+    assert [job["id"] for page in pages for job in page["jobs"]] == [55, 4, 3, 2, 1]
+
+
+async def test_find_leads_to_the_search_for_an_entity_that_only_the_history_has(viewer: httpx.AsyncClient) -> None:
+    found = await viewer.get("/admin/jobs?q=order-105")
+    assert await listed(viewer, found.headers["location"]) == [5]
+
+
+async def test_a_list_by_key_goes_on_through_the_history(viewer: httpx.AsyncClient) -> None:
+    assert await listed(viewer, "/admin/jobs?key=key-30") == [30]
+
+
+@pytest.mark.parametrize("path", ["/", "/dead", "/jobs/2"])
+async def test_the_number_behind_a_job_leads_also_to_those_that_no_claim_has_blocked(
+    viewer: httpx.AsyncClient, path: str
+) -> None:
+    [link] = re.findall(r'href="([^"]+entity=order-42[^"]*)">3\b', (await viewer.get(f"/admin{path}")).text)
+    assert await listed(viewer, link) == [3, 4, 55]

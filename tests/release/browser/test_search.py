@@ -1,0 +1,124 @@
+"""`make browser`: a search of the history goes on by itself, shows its progress, and can be stopped."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import pytest
+from playwright.async_api import Page, Route, expect
+
+from relay.operator.jobs import listing
+from tests.conftest import Connection
+from tests.release.browser.axe import violations
+from tests.release.browser.conftest import Open
+from tests.release.browser.test_missing_order import OVERHANG, find
+
+# The first page examines 10 jobs, and each further request 200. So order 42 is found by the second and the fifth.
+HISTORY = """
+INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, status, holds_lane, finished_at)
+SELECT 'billing', 'order.paid', CASE WHEN n IN (3, 700) THEN 'order-42' WHEN n % 5 = 1 THEN 'warehouse' END,
+       'key-' || n, '{}', 'done', false, now()
+  FROM generate_series(1, 1000) AS n
+"""
+Step = Callable[[], Awaitable[Route]]
+
+
+@pytest.fixture
+async def seeded(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> bool:
+    """Replaces the jobs that other stories have."""
+    monkeypatch.setattr(listing, "WIDTH", 10)
+    monkeypatch.setattr(listing, "COUNTED", 10)
+    monkeypatch.setattr("relay.web.admin.service.REACH", 10)
+    async with connection.transaction():
+        await connection.execute("SET LOCAL session_replication_role = replica")
+        await connection.execute(HISTORY.encode())
+    await connection.execute("ANALYZE outbox.job")
+    return True
+
+
+async def held_steps(page: Page) -> Step:
+    """Holds each request that continues a search. Returns the function that waits for the next one."""
+    held = asyncio.Queue[Route]()
+    await page.route(lambda url: "cursor=" in url, lambda route: held.put_nowait(route))  # noqa: PLW0108
+    return held.get
+
+
+async def expect_end(page: Page, status: str) -> None:
+    """A search takes several requests, so it gets more time than one assertion has."""
+    await expect(page.get_by_role("status")).to_have_text(status, timeout=60_000)
+
+
+async def expect_jobs(page: Page, *ids: int) -> None:
+    await expect(page.locator("#jobs th a")).to_have_text([str(each) for each in ids])
+
+
+async def test_find_searches_on_to_the_oldest_job_of_an_entity(window: Open) -> None:
+    async with window() as page:
+        await find(page, "order-42")
+        await expect_end(page, "2 shown; the search has ended.")
+        await expect_jobs(page, 700, 3)
+        await expect(page.get_by_role("progressbar")).to_have_count(0)
+        await expect(page.get_by_role("link", name="Next page")).to_have_count(0)
+        await page.get_by_label("Select job 3").check()
+        await page.get_by_role("button", name="Erase selected").click()
+        await expect(page.get_by_role("heading", level=1)).to_have_text("Erase 1 job?")
+
+
+async def test_a_text_that_is_no_entity_is_found_as_an_old_key(window: Open) -> None:
+    async with window() as page:
+        await find(page, "key-500")
+        await expect_end(page, "0 shown; the search has ended.")
+        await expect(page.get_by_text("No job matches.")).to_be_visible()
+        await page.get_by_role("link", name="an idempotency key").click()
+        await expect_end(page, "1 shown; the search has ended.")
+        await expect_jobs(page, 500)
+
+
+@pytest.mark.parametrize("phone", [False, True], ids=["desktop", "phone"])
+async def test_a_search_shows_how_far_it_has_come(window: Open, rules: str, *, phone: bool) -> None:
+    async with window(phone=phone) as page:
+        step = await held_steps(page)
+        await page.goto("/admin/jobs?entity=order-42")
+        for examined, shown in ((10, 0), (210, 0), (410, 1)):
+            held = await step()
+            await expect(page.get_by_text(f"{examined} of about 1,000 jobs examined")).to_be_visible()
+            await expect(page.get_by_role("progressbar")).to_have_js_property("position", examined / 1_000)
+            await expect(page.get_by_role("status")).to_have_text(f"{shown} shown; the search goes on.")
+            await held.continue_()
+        await step()
+        await expect(page.get_by_text("s left")).to_be_visible()
+        assert (await page.evaluate(OVERHANG), await violations(page, rules)) == (0, [])
+
+
+async def test_a_stopped_search_keeps_its_matches_and_the_next_page_continues_it(window: Open) -> None:
+    async with window() as page:
+        step = await held_steps(page)
+        await page.goto("/admin/jobs?entity=order-42")
+        for _ in range(2):
+            await (await step()).continue_()
+        await step()
+        async with page.expect_event("requestfailed"):
+            await page.get_by_role("button", name="Stop").click()
+        await expect(page.get_by_role("status")).to_contain_text("1 shown; the search was stopped")
+        await expect_jobs(page, 700)
+        await page.unroute_all(behavior="ignoreErrors")
+        await page.get_by_role("link", name="Next page").click()
+        await expect_end(page, "1 shown; the search has ended.")
+        await expect_jobs(page, 3)
+
+
+async def test_a_search_that_fails_says_so(window: Open) -> None:
+    async with window(expected="503") as page:
+        step = await held_steps(page)
+        await page.goto("/admin/jobs?entity=order-42")
+        await (await step()).fulfill(status=503)
+        await expect(page.get_by_role("status")).to_contain_text("0 shown; the search has failed")
+        await expect(page.get_by_role("link", name="Next page")).to_be_visible()
+
+
+async def test_a_search_ends_with_a_full_list_and_the_next_page_misses_no_job(window: Open) -> None:
+    async with window() as page:
+        await page.goto("/admin/jobs?entity=warehouse")
+        await expect_end(page, "82 shown; the next page continues.")
+        await expect_jobs(page, *range(996, 590, -5))
+        await page.get_by_role("link", name="Next page").click()
+        await expect(page.locator("#jobs th a").first).to_have_text("586")
