@@ -3,7 +3,7 @@
 A job's `id` and a page's `cursor` come from the sequence of all jobs, like the header Relay-Sequence.
 """
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal, NamedTuple, cast, get_args
 
@@ -79,10 +79,14 @@ class EndpointJobPage:
     """Jobs, newest first. `cursor` is null after the last page; an earlier page can be short or empty.
 
     With `until`, a job whose transaction was open for more than a minute can come on a later page than older jobs.
+
+    The first page of an entity's jobs in any status has in `open_jobs` the unfinished and dead ones that only later
+    pages will list, at most as many as a page has.
     """
 
     jobs: list[EndpointJob]
     cursor: str | None
+    open_jobs: list[EndpointJob] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +149,10 @@ async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: 
     filters |= {"since": await as_time(scope, wanted.since), "until": await as_time(scope, wanted.until)}
     unread = _Unread.of(cursor) if cursor is not None else await _start(scope, filters["until"])
     ids, left = await _scan(scope, filters, unread, most)
-    return EndpointJobPage(await find_jobs(scope, ids), left and left.cursor)
+    older = list[int]()
+    if left and cursor is None and wanted.entity_key is not None and wanted.status is None:
+        older = await _open_of_entity(scope, filters, left.before, most)
+    return EndpointJobPage(await find_jobs(scope, ids), left and left.cursor, await find_jobs(scope, older))
 
 
 async def find_job(scope: Scope, job_id: int) -> EndpointJob:
@@ -233,6 +240,14 @@ async def _scan_once(scope: Scope, scan: Parameters) -> tuple[list[int], int | N
             scan = {**scan, "before": newest + 1}
     [(ids, last_scanned)] = await scope.database.fetch("tenant_jobs", scan)
     return ids, last_scanned
+
+
+async def _open_of_entity(scope: Scope, filters: Parameters, before: int, most: int) -> list[int]:
+    """Returns the ids below `before` of an entity's jobs in lanes, and of those among the next dead jobs."""
+    scan = {**filters, "tenant": scope.tenant, "width": _OPEN_WIDTH, "most": most, "before": before, "after": None}
+    found = [job_id for status in ("blocked", "dead") for job_id in await _open_ids(scope, {**scan, "status": status})]
+    [(ids, _)] = await scope.database.fetch("tenant_jobs", {**scan, "ids": found})
+    return list(ids)
 
 
 async def _open_ids(scope: Scope, scan: Parameters) -> list[int]:

@@ -261,9 +261,11 @@ class _Rule:
             )
         if condition is not None and condition.limit:
             return "raise that limit if the receiver can take more, or wait"
-        if self._it.running and self._it.outlook is not None and self._it.outlook.busy_entities:
+        # In a large backlog, `running` is that of a count, which may be from before the receiver was repaired.
+        is_sending = self._it.running or self._it.done_per_s
+        if is_sending and self._it.outlook is not None and self._it.outlook.busy_entities:
             return _ONE_BY_ONE
-        return _ASLEEP if self._status.asleep else _SLOW if self._it.running else _IDLE
+        return _ASLEEP if self._status.asleep else _SLOW if is_sending else _IDLE
 
     def _is_late(self) -> bool:
         return (self._it.oldest_due_age_s or 0.0) > self._late_s

@@ -246,9 +246,10 @@ class Api(InDatabase):
             )
         options = {name: body.get(name, default=False) for name in CHANGES[verb].options}
         which = destination or body.ids()
-        return ApiResponse(
-            await self._service.change(verb, which, actor=body.actor, dry_run=body.dry_run, why=body.why, **options)
+        report = await self._service.change(
+            verb, which, actor=body.actor, dry_run=body.dry_run, why=body.why, **options
         )
+        return ApiResponse({**dataclasses.asdict(report), "more": bool(destination) and report.matched >= MOST_AT_ONCE})
 
     async def cancel(self, request: Request, body: Body) -> Response:
         """Cancels one job."""

@@ -184,7 +184,7 @@ paths:
       summary: The jobs of a tenant's endpoints, newest first
       description: >-
         One request scans at most 5,000 jobs, or twice as many with a time range, so a page can be short or empty.
-        Continue until `cursor` is null.
+        Continue until `cursor` is null. With `entity`, the first page has older unfinished and dead jobs in `open_jobs`.
       tags: *tenants
       parameters:
         - *tenant

@@ -106,7 +106,7 @@ paths:
       summary: Redrive dead letters, or by `ids` jobs that a rule has discarded
       description: &selection >-
         Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while
-        `matched` is 1,000. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids.
+        `more` is true. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids.
       takes:
         properties:
           <<: &selected
@@ -341,6 +341,12 @@ paths:
       returns: CaptureList
 
 adds:
+  Report:
+    required: [more]
+    properties:
+      more:
+        type: boolean
+        description: The request has stopped at 1,000 jobs of its destination, so its numbers are lower bounds.
   DestinationView:
     required: [breaker, success_ratio]
     properties:

@@ -58,6 +58,7 @@ class EventPages(Pages):
             visit,
             "events.html",
             jobs=found.jobs,
+            open_jobs=found.open_jobs,
             after=found.cursor and self.keys.hide(visit.owner, found.cursor),
             query={name: visit.field(name) for name in _FILTERS},
             endpoints={each.name: each for each in await self.endpoints(visit)},

@@ -19,7 +19,7 @@ from relay.operator.status.snapshot import DestinationStatus, status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.integration.cli.conftest import DEAD, RUNNING, Connection, Insert, Relay, fail, rows, words
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, words
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
@@ -138,19 +138,19 @@ async def test_a_job_behind_its_own_entity_is_late_although_none_is_due(pool: Da
 
 
 @pytest.mark.parametrize(
-    "holder",
-    [DEAD, {"run_at": "now() + interval '1 d'", "scheduled_at": "now() + interval '1 d'"}],
+    ("holder", "late_s"),
+    [(DEAD, 86_400), ({"run_at": "now() + interval '1 d'", "scheduled_at": "now() + interval '1 d'"}, None)],
     ids=["dead", "scheduled"],
 )
-async def test_jobs_that_cannot_be_sent_are_late_but_raise_no_alert(
-    pool: Database, insert: Insert, holder: dict[str, str]
+async def test_jobs_that_cannot_be_sent_raise_no_alert_and_are_late_only_behind_a_dead_letter(
+    pool: Database, insert: Insert, holder: dict[str, str], late_s: int | None
 ) -> None:
     await insert(entity_key="held", **holder)
     await insert(entity_key="held", **BLOCKED)
     assert ("relay.backlog.lateness", "") not in await gauges(pool)
     outlook = (await on_a_page(pool)).outlook
     assert outlook is not None
-    assert outlook.late_s == pytest.approx(86_400, abs=600)
+    assert outlook.late_s == pytest.approx(late_s, abs=600)
 
 
 async def test_the_jobs_of_a_paused_destination_raise_no_alert(pool: Database, insert: Insert, relay: Relay) -> None:
@@ -183,6 +183,28 @@ async def test_dead_letters_and_other_entities_do_not_hide_a_late_entity(
     found = (await relay("status", "--json")).json
     assert ("jobs_overdue", "billing") in {(each["code"], each["subject"]) for each in found["findings"]}
     assert "late" in {each["entity_key"] for each in found["lanes"]}
+
+
+@pytest.mark.usefixtures("replica")
+async def test_a_count_from_before_a_repair_does_not_deny_the_deliveries_since(
+    relay: Relay, pool: Database, insert: Insert, connection: Connection
+) -> None:
+    await relay("sync")
+    await insert(created_at=YESTERDAY, run_at=YESTERDAY)
+    await add(connection, 2_100)
+    await current_count(pool, every_s=0.0)
+    await insert(**RUNNING)
+    await insert(**{**DONE, "finished_at": "now()"})
+    [finding] = (await examine(pool, Expected({}, 0))).findings
+    assert "raise `max_in_flight`" in finding.remedy
+
+
+async def test_dead_letters_that_nothing_waits_for_hide_none_that_holds_jobs_back(relay: Relay, insert: Insert) -> None:
+    for number in range(12):
+        await insert(entity_key=f"alone-{number}", **DEAD, created_at="now() - interval '6 d'")
+    await insert(entity_key="held", **DEAD)
+    await insert(entity_key="held", **BLOCKED)
+    assert "held" in {each["entity_key"] for each in (await relay("status", "--json")).json["lanes"]}
 
 
 async def test_each_busy_entity_is_among_the_waiting_ones(relay: Relay, connection: Connection) -> None:

@@ -203,6 +203,17 @@ async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
     assert event(wanted) in (await customer.get("/events?until=2020-01-02")).text
 
 
+async def test_newer_events_hide_no_failed_or_waiting_one_of_an_entity(acme, customer, connection, monkeypatch):
+    monkeypatch.setattr(history, "WIDTH", 2)
+    await added(acme)
+    wanted = [await job(connection, "acme", state, entity_key="order-42") for state in (DEAD, {})]
+    other = await job(connection, "acme", DEAD, entity_key="order-43")
+    for _ in range(2):
+        await job(connection, "acme")
+    page = (await customer.get("/events?entity=order-42")).text
+    assert [event(each) in page for each in (*wanted, other)] == [True, True, False]
+
+
 async def test_a_resend_that_the_allowance_cuts_short_offers_to_continue(acme, connection):
     name = await added(acme)
     ids = [await job(connection, "acme", DEAD) for _ in range(3)]

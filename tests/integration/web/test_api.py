@@ -254,3 +254,15 @@ async def test_a_delivered_job_is_redriven_only_if_requested(
         report = (await program.post("/admin/api/v1/dead/redrive", json=body)).json()
         assert (report["changed"], report["marked"]) == ((1, 1) if delivered else (0, 0))
         assert await one(connection, "SELECT status FROM outbox.job WHERE id = %s", seeded.done) == (status,)
+
+
+async def test_a_report_that_has_stopped_at_its_limit_says_so(
+    program: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload) "
+        "SELECT CASE WHEN n = 0 THEN 'few' ELSE 'many' END, 'a', '{}' FROM generate_series(0, 1001) AS n"
+    )
+    for name, expected in {"few": (1, False), "many": (1_000, True)}.items():
+        report = (await program.post("/admin/api/v1/jobs/cancel", json={"destination": name, "dry_run": True})).json()
+        assert (report["matched"], report["more"]) == expected

@@ -6,11 +6,13 @@
 -- Otherwise it is `moving`, as for jobs without a lane. `held_s` is the age of the oldest such first job. `queues` are
 -- the lanes with several jobs, of which so many wait `behind` the first.
 --
--- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. `late_id` is the
--- last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are at least half
--- as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each. `failing`, `death`
--- and `lease` are pairs that end with the id of the retry with the most attempts, of the newest dead letter, and of the
--- job whose lease expired first.
+-- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
+-- while its lane's first one is scheduled for later.
+--
+-- `late_id` is the last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are
+-- at least half as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each.
+-- `failing`, `death` and `lease` are pairs that end with the id of the retry with the most attempts, of the newest dead
+-- letter, and of the job whose lease expired first.
 --
 -- Runs after backlog_settings.sql. The cost grows with the backlog, and with the dead entries of these indexes. `took_s`
 -- is the statement's time on the server.
@@ -33,7 +35,10 @@ WITH lane AS (
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'scheduled') THEN 'scheduled'
                 ELSE 'moving' END AS why,
            min(j.since) FILTER (WHERE j.state IN ('dead', 'backoff', 'scheduled')) AS held_since,
-           min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached) AS late_since,
+           CASE WHEN j.entity_key IS NOT NULL AND min(j.id) = min(j.id) FILTER (WHERE j.state = 'scheduled')
+                     AND min(j.since) FILTER (WHERE j.state IN ('dead', 'backoff', 'scheduled')) > now() THEN NULL
+                ELSE min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached)
+                END AS late_since,
            max(j.id) AS last_id,
            max(ARRAY[j.attempts, j.id]) FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,

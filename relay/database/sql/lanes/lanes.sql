@@ -4,7 +4,8 @@
 -- Dead holders are looked up separately, since they need a person. The lanes of the jobs in `late_ids` are added, which
 -- a full count has found to be the latest. Lanes with a dead holder or with jobs behind the holder remain, and `show` of
 -- them are returned, or all if that is null. Dead holders and the others take turns for these places, and so do the
--- destinations. Jobs behind a holder are counted up to `cap`. Only with `retired`, that is a reason of its own.
+-- destinations. Dead holders with nothing behind them come last, since `followed` is null for them.
+-- Jobs behind a holder are counted up to `cap`. Only with `retired`, that is a reason of its own.
 --
 -- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark gives the id of each lane's
 -- first job in `first_ids`, which replaces the walk.
@@ -77,8 +78,8 @@ lane AS MATERIALIZED (
 ),
 candidate AS MATERIALIZED (
     -- LIMIT keeps each look-up at one index step per lane, whatever the planner estimates.
-    SELECT s.destination, s.entity_key, h.*,
-           row_number() OVER (PARTITION BY s.destination, h.status = 'dead' ORDER BY h.since) AS place
+    SELECT s.destination, s.entity_key, h.*, l.followed,
+           row_number() OVER (PARTITION BY s.destination, h.status = 'dead' ORDER BY l.followed, h.since) AS place
       FROM lane s
      CROSS JOIN LATERAL (
            SELECT coalesce((SELECT r.id
@@ -102,7 +103,7 @@ candidate AS MATERIALIZED (
 waiting AS MATERIALIZED (
     SELECT c.*
       FROM candidate c
-     ORDER BY row_number() OVER (PARTITION BY c.status = 'dead' ORDER BY c.place, c.since), c.since
+     ORDER BY row_number() OVER (PARTITION BY c.status = 'dead' ORDER BY c.followed, c.place, c.since), c.since
      LIMIT %(show)s
 )
 SELECT w.destination, w.entity_key, w.id AS holder,
