@@ -93,6 +93,16 @@ async def test_a_busy_event_loop_does_not_make_counts_rarer(pool: Database, conn
     assert 0 < count.took_s < 0.2
 
 
+async def test_a_job_that_arrives_just_before_a_count_is_not_taken_for_scheduled(
+    pool: Database, connection: Connection
+) -> None:
+    async with pool.transaction() as transaction:
+        await transaction.fetch("now", {})
+        await add(connection, 1)
+        billing = (await backlog.take(transaction, None, most=10)).of("billing")
+    assert (billing.due, billing.scheduled) == (1, 0)
+
+
 async def test_replicas_that_start_together_count_once(pool: Database, connection: Connection) -> None:
     await asyncio.gather(*(current_count(pool, every_s=3_600.0) for _ in range(4)))
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]

@@ -9,6 +9,8 @@
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
 -- while its lane's first one is scheduled for later.
 --
+-- A job that was made due after this transaction began has a `run_at` after now(), so the clock decides what is due.
+--
 -- `late_id` is the last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are
 -- at least half as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each.
 -- `failing`, `death` and `lease` are pairs that end with the id of the retry with the most attempts, of the newest dead
@@ -46,7 +48,7 @@ WITH lane AS (
       FROM (SELECT k.id, k.attempts, k.finished_at, k.locked_until, coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL THEN k.entity_key END COLLATE "C" AS entity_key,
                    CASE WHEN k.status <> 'pending' THEN k.status
-                        WHEN k.run_at <= now() THEN 'due'
+                        WHEN k.run_at <= (SELECT clock_timestamp()) THEN 'due'
                         WHEN k.attempts > 0 THEN 'backoff'
                         ELSE 'scheduled' END COLLATE "C" AS state,
                    coalesce(k.scheduled_at, k.created_at) AS since,
