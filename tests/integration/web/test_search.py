@@ -25,6 +25,7 @@ SELECT 'billing', 'a', CASE WHEN n <= 4 OR n = 55 THEN 'order-42' ELSE 'order-' 
 @pytest.fixture(autouse=True)
 async def history(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listing, "WIDTH", 10)
+    monkeypatch.setattr(listing, "COUNTED", 10)
     monkeypatch.setattr(service, "REACH", 10)
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
