@@ -3,7 +3,7 @@
 A job's `id` and a page's `cursor` come from the sequence of all jobs, like the header Relay-Sequence.
 """
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal, NamedTuple, cast, get_args
 
@@ -24,6 +24,8 @@ WIDTH = 5_000
 MOST = 200
 # How many dead or unfinished jobs one page looks up by id.
 _OPEN_WIDTH = 1_000
+# How many further samples of that size look for the newest unfinished job.
+_SAMPLES = 5
 _RESPONSE_BYTES = 4_096
 _DISORDER = timedelta(minutes=1)
 _ID_DIGITS = len(str(LARGEST_ID))
@@ -77,10 +79,14 @@ class EndpointJobPage:
     """Jobs, newest first. `cursor` is null after the last page; an earlier page can be short or empty.
 
     With `until`, a job whose transaction was open for more than a minute can come on a later page than older jobs.
+
+    The first page of an entity's jobs in any status has in `open_jobs` the unfinished and dead ones that only later
+    pages will list, at most as many as a page has.
     """
 
     jobs: list[EndpointJob]
     cursor: str | None
+    open_jobs: list[EndpointJob] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +149,10 @@ async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: 
     filters |= {"since": await as_time(scope, wanted.since), "until": await as_time(scope, wanted.until)}
     unread = _Unread.of(cursor) if cursor is not None else await _start(scope, filters["until"])
     ids, left = await _scan(scope, filters, unread, most)
-    return EndpointJobPage(await find_jobs(scope, ids), left and left.cursor)
+    older = list[int]()
+    if left and cursor is None and wanted.entity_key is not None and wanted.status is None:
+        older = await _open_of_entity(scope, filters, left.before, most)
+    return EndpointJobPage(await find_jobs(scope, ids), left and left.cursor, await find_jobs(scope, older))
 
 
 async def find_job(scope: Scope, job_id: int) -> EndpointJob:
@@ -220,15 +229,42 @@ async def _scan(scope: Scope, filters: Parameters, unread: _Unread, most: int) -
 
 
 async def _scan_once(scope: Scope, scan: Parameters) -> tuple[list[int], int | None]:
-    """Returns the row of tenant_jobs.sql. Newer jobs hide no dead one, nor an unfinished one unless those are many."""
+    """Returns the row of tenant_jobs.sql. Newer jobs in another status hide no dead or unfinished one."""
     scan = {**scan, "ids": None}
     if scan["status"] in {"dead", "pending", "running", "blocked"}:
-        narrow = {**scan, "width": _OPEN_WIDTH, "dead": scan["status"] == "dead"}
-        rows = await scope.database.fetch("tenant_open_jobs", narrow)
-        if narrow["dead"] or len(rows) < _OPEN_WIDTH:
-            scan = {**narrow, "ids": [row.id for row in rows]}
+        narrow = {**scan, "width": _OPEN_WIDTH}
+        ids = await _open_ids(scope, narrow)
+        if scan["status"] == "dead" or len(ids) < _OPEN_WIDTH:
+            scan = {**narrow, "ids": ids}
+        elif scan["before"] is not None and (newest := await _newest_open(scope, narrow, max(ids))):
+            scan = {**scan, "before": newest + 1}
     [(ids, last_scanned)] = await scope.database.fetch("tenant_jobs", scan)
     return ids, last_scanned
+
+
+async def _open_of_entity(scope: Scope, filters: Parameters, before: int, most: int) -> list[int]:
+    """Returns the ids below `before` of an entity's jobs in lanes, and of those among the next dead jobs."""
+    scan = {**filters, "tenant": scope.tenant, "width": _OPEN_WIDTH, "most": most, "before": before, "after": None}
+    found = [job_id for status in ("blocked", "dead") for job_id in await _open_ids(scope, {**scan, "status": status})]
+    [(ids, _)] = await scope.database.fetch("tenant_jobs", {**scan, "ids": found})
+    return list(ids)
+
+
+async def _open_ids(scope: Scope, scan: Parameters) -> list[int]:
+    return [row.id for row in await scope.database.fetch("tenant_open_jobs", scan)]
+
+
+async def _newest_open(scope: Scope, scan: Parameters, known: int) -> int | None:
+    """Returns the highest id among very many unfinished jobs, or None if a few samples do not reach it.
+
+    Each sample is taken above the highest id of the last one, which usually leaves a thousandth of the jobs or none.
+    """
+    for _ in range(_SAMPLES):
+        higher = await _open_ids(scope, {**scan, "after": known})
+        known = max(higher, default=known)
+        if len(higher) < _OPEN_WIDTH:
+            return known
+    return None
 
 
 async def _row(scope: Scope, job_id: int) -> Row:

@@ -106,7 +106,7 @@ paths:
       summary: Redrive dead letters, or by `ids` jobs that a rule has discarded
       description: &selection >-
         Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while
-        `matched` is 1,000. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids.
+        `more` is true. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids.
       takes:
         properties:
           <<: &selected
@@ -140,9 +140,10 @@ paths:
       description: >-
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
         destination, entity and id. With a `status` other than done and discarded, the search goes on until the page is
-        full. Otherwise, or with `sort` or `payload`, one request examines at most 10,000 jobs (2,500 with `error` or
-        `tenant`), or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty. Continue
-        until `cursor` is null.
+        full. Otherwise, or with `payload`, one request examines at most 10,000 jobs (2,500 with `error` or `tenant`),
+        or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty.
+        Continue until `cursor` is null. With `entity`, the first page has the older unfinished and dead jobs in
+        `open_jobs`.
       parameters:
         - name: status
           in: query
@@ -340,6 +341,12 @@ paths:
       returns: CaptureList
 
 adds:
+  Report:
+    required: [more]
+    properties:
+      more:
+        type: boolean
+        description: The request has stopped at 1,000 jobs of its destination, so its numbers are lower bounds.
   DestinationView:
     required: [breaker, success_ratio]
     properties:

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -11,15 +12,19 @@ from relay.database.statements import SQL
 from relay.database.store.clock import Clock
 from relay.maintenance.counting import current_count
 from relay.maintenance.gauges import Sampler
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import examine
 from relay.operator.status import backlog
 from relay.operator.status.snapshot import DestinationStatus, status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.integration.cli.conftest import DEAD, RUNNING, Connection, Insert, Relay, fail, rows, words
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, words
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
+EXPIRED = {**RUNNING, "locked_until": YESTERDAY}
+FAILED_OFTEN = {**RUNNING, "claims": "9", "attempts": "9", "created_at": YESTERDAY}
 
 
 @pytest.fixture
@@ -76,6 +81,28 @@ async def test_a_count_is_replaced_only_after_fifty_times_its_duration(
     assert (count.age_s == 0) == is_replaced
 
 
+@pytest.mark.timed
+async def test_a_busy_event_loop_does_not_make_counts_rarer(pool: Database, connection: Connection) -> None:
+    await add(connection, 1)
+    counting = asyncio.create_task(current_count(pool, every_s=0.0))
+    while not counting.done():
+        time.sleep(0.2)  # noqa: ASYNC251 - stands for a replica's other work
+        await asyncio.sleep(0)
+    count = counting.result()
+    assert count is not None
+    assert 0 < count.took_s < 0.2
+
+
+async def test_a_job_that_arrives_just_before_a_count_is_not_taken_for_scheduled(
+    pool: Database, connection: Connection
+) -> None:
+    async with pool.transaction() as transaction:
+        await transaction.fetch("now", {})
+        await add(connection, 1)
+        billing = (await backlog.take(transaction, None, most=10)).of("billing")
+    assert (billing.due, billing.scheduled) == (1, 0)
+
+
 async def test_replicas_that_start_together_count_once(pool: Database, connection: Connection) -> None:
     await asyncio.gather(*(current_count(pool, every_s=3_600.0) for _ in range(4)))
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]
@@ -121,19 +148,19 @@ async def test_a_job_behind_its_own_entity_is_late_although_none_is_due(pool: Da
 
 
 @pytest.mark.parametrize(
-    "holder",
-    [DEAD, {"run_at": "now() + interval '1 d'", "scheduled_at": "now() + interval '1 d'"}],
+    ("holder", "late_s"),
+    [(DEAD, 86_400), ({"run_at": "now() + interval '1 d'", "scheduled_at": "now() + interval '1 d'"}, None)],
     ids=["dead", "scheduled"],
 )
-async def test_jobs_that_cannot_be_sent_are_late_but_raise_no_alert(
-    pool: Database, insert: Insert, holder: dict[str, str]
+async def test_jobs_that_cannot_be_sent_raise_no_alert_and_are_late_only_behind_a_dead_letter(
+    pool: Database, insert: Insert, holder: dict[str, str], late_s: int | None
 ) -> None:
     await insert(entity_key="held", **holder)
     await insert(entity_key="held", **BLOCKED)
     assert ("relay.backlog.lateness", "") not in await gauges(pool)
     outlook = (await on_a_page(pool)).outlook
     assert outlook is not None
-    assert outlook.late_s == pytest.approx(86_400, abs=600)
+    assert outlook.late_s == pytest.approx(late_s, abs=600)
 
 
 async def test_the_jobs_of_a_paused_destination_raise_no_alert(pool: Database, insert: Insert, relay: Relay) -> None:
@@ -169,6 +196,38 @@ async def test_dead_letters_and_other_entities_do_not_hide_a_late_entity(
 
 
 @pytest.mark.usefixtures("replica")
+async def test_a_count_from_before_a_repair_does_not_deny_the_deliveries_since(
+    relay: Relay, pool: Database, insert: Insert, connection: Connection
+) -> None:
+    await relay("sync")
+    await insert(created_at=YESTERDAY, run_at=YESTERDAY)
+    await add(connection, 2_100)
+    await current_count(pool, every_s=0.0)
+    await insert(**RUNNING)
+    await insert(**{**DONE, "finished_at": "now()"})
+    [finding] = (await examine(pool, Expected({}, 0))).findings
+    assert "raise `max_in_flight`" in finding.remedy
+
+
+async def test_dead_letters_that_nothing_waits_for_hide_none_that_holds_jobs_back(relay: Relay, insert: Insert) -> None:
+    for number in range(12):
+        await insert(entity_key=f"alone-{number}", **DEAD, created_at="now() - interval '6 d'")
+    await insert(entity_key="held", **DEAD)
+    await insert(entity_key="held", **BLOCKED)
+    assert "held" in {each["entity_key"] for each in (await relay("status", "--json")).json["lanes"]}
+
+
+async def test_each_busy_entity_is_among_the_waiting_ones(relay: Relay, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
+        "SELECT 'billing', 'a', CASE WHEN n <= 300 THEN 'early-' || n ELSE 'warehouse-' || n % 3 END, '{}' "
+        "FROM generate_series(1, 600) AS n"
+    )
+    lanes = (await relay("status", "--json")).json["lanes"]
+    assert sorted(each["entity_key"] for each in lanes) == ["warehouse-0", "warehouse-1", "warehouse-2"]
+
+
+@pytest.mark.usefixtures("replica")
 async def test_newer_retries_do_not_hide_a_job_that_keeps_failing(relay: Relay, insert: Insert) -> None:
     await relay("sync")
     for minutes in range(1, 14):
@@ -187,6 +246,45 @@ async def test_newer_jobs_with_as_many_attempts_do_not_hide_it_either(relay: Rel
         await insert(run_at=f"now() + interval '{minutes} min'", **failing)
     findings = (await relay("status", "--json")).json["findings"]
     assert [each["cause"] for each in findings] == ["job 1 has failed 3 times"]
+
+
+async def run_many(connection: Connection) -> None:
+    """Adds more running jobs than any count of a destination reads."""
+    await add(connection, 2_100)
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'running', claims = 1, attempts = 1, locked_by = 'r1 1',"
+        " locked_until = now() + interval '1 h'"
+    )
+
+
+@pytest.mark.usefixtures("replica")
+@pytest.mark.parametrize(
+    ("state", "cause"),
+    [(EXPIRED, "a job's lease has expired"), (FAILED_OFTEN, "job 2101 has failed 8 times")],
+    ids=["expired lease", "failing job"],
+)
+async def test_other_running_jobs_hide_no_finding(
+    relay: Relay, insert: Insert, connection: Connection, state: dict[str, str], cause: str
+) -> None:
+    await relay("sync")
+    await run_many(connection)
+    await insert(**state)
+    [finding] = (await relay("status", "--json")).json["findings"]
+    assert finding["cause"].startswith(cause)
+
+
+@pytest.mark.usefixtures("replica")
+async def test_a_transaction_that_holds_vacuum_back_hides_no_expired_lease(
+    relay: Relay, pool: Database, insert: Insert, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.status.vacuum._HELD_S", 0.0)
+    await relay("sync")
+    await insert(**EXPIRED)
+    async with connection.transaction():
+        await connection.execute("SELECT FROM outbox.job FOR UPDATE")
+        found = await examine(pool, Expected({}, 0))
+    assert found.vacuum_holder is not None
+    assert [each.code for each in found.findings] == ["jobs_overdue"]
 
 
 async def test_the_last_error_is_that_of_the_newest_dead_letter(
