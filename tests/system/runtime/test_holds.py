@@ -74,7 +74,7 @@ async def test_a_retry_after_holds_the_destination_and_charges_one_job(
 async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
-    receiver.answer = status(500)
+    receiver.answer = status(503)
     # Failed jobs are not retried within this test.
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": 10, "retry": {"base_s": 600, "cap_s": 600}}}
@@ -93,7 +93,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
         connection,
         "SELECT count(*) FILTER (WHERE status = 'done') + count(*) FILTER (WHERE run_at > now()) = 200 FROM outbox.job",
     )
-    refused = {arrival.sequence for arrival in receiver.answered if arrival.status == 500}
+    refused = {arrival.sequence for arrival in receiver.answered if arrival.status == 503}
     assert len(receiver.arrivals) == 200
     assert await counts(connection) == {"pending": len(refused), "done": 200 - len(refused)}
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
