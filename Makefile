@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 LIST := awk -F ':.*\#\# ' '/^\#\#\# / {print substr($$0, 5)} /^[a-z-]+:.*\#\# / {printf "  make %-13s %s\n", $$1, $$2}'
 
 define find_python
-	for python in $(PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
+	for python in $(PYTHON) python3 python3.15 python3.14 python3.13 python3.12 python3.11; do \
 		"$$python" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && break; \
 		python=; \
 	done; \

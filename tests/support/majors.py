@@ -7,6 +7,8 @@ import zipfile
 from pathlib import Path
 
 CACHE = Path(__file__).parents[2] / ".cache/postgresql"
+#: From this `server_version` on, standard_conforming_strings is always on, and escape_string_warning is gone.
+ONLY_STANDARD_STRINGS = 190_000
 
 
 def binaries(major: str) -> Path | None:

@@ -5,6 +5,7 @@ import pytest
 from psycopg import errors
 
 from tests.integration.schema.captured import PARTITIONED, Shop, one
+from tests.support.majors import ONLY_STANDARD_STRINGS
 
 CAPTURE = "SELECT outbox.capture('orders')"
 
@@ -81,7 +82,9 @@ def test_the_same_row_gives_the_same_bytes_in_any_session(shop: Shop) -> None:
     unusual.execute("""
         SET timezone = 'Asia/Kathmandu'; SET datestyle = 'German'; SET intervalstyle = 'sql_standard';
         SET extra_float_digits = -3; SET bytea_output = 'escape'; SET quote_all_identifiers = on; SET search_path = '';
-        SET standard_conforming_strings = off; SET array_nulls = off; SET transform_null_equals = on""")
+        SET array_nulls = off; SET transform_null_equals = on""")
+    if unusual.info.server_version < ONLY_STANDARD_STRINGS:
+        unusual.execute("SET standard_conforming_strings = off")
     row = "'2026-01-02 03:04+00', 'P1DT2H', 0.1::float8 + 0.2, 'abc', '[2026-01-02,)', 'app.orders'"
     seen = []
     for session in (shop.writer, unusual):

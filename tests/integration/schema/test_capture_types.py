@@ -45,6 +45,7 @@ AS_WRITTEN = {
     "nummultirange": "{[1.50,2)}",
     "numrange": "(1.50,)",
     "oid": "7",
+    "oid8": "7",
     "path": "[(1,2),(3,4)]",
     "pg_lsn": "16/1B374D48",
     "pg_snapshot": "10:20:14",
@@ -54,6 +55,7 @@ AS_WRITTEN = {
     "regclass": "app.orders",
     "regcollation": '"C"',
     "regconfig": "english",
+    "regdatabase": "template1",
     "regdictionary": "simple",
     "regnamespace": "app",
     "regoper": "||/",
@@ -112,6 +114,7 @@ INTERNAL = {
     "pg_ndistinct",
     "pg_node_tree",
 }
+SINCE_19 = {"oid8", "regdatabase"}
 UNUSUAL = """
 SET timezone = 'Asia/Kathmandu'; SET datestyle = 'German'; SET intervalstyle = 'sql_standard';
 SET extra_float_digits = -3; SET bytea_output = 'escape'; SET lc_monetary = 'C'
@@ -125,7 +128,8 @@ def exact(text: str) -> object:
 
 def test_every_shipped_type_and_its_array_arrive_whatever_the_writer_has_set(shop: Shop) -> None:
     types = shop.admin.execute(SHIPPED).fetchall()
-    assert {name for name, _, _ in types} == VALUES.keys() | INTERNAL
+    missing = SINCE_19 if shop.admin.info.server_version < 190_000 else set()
+    assert {name for name, _, _ in types} == (VALUES.keys() | INTERNAL) - missing
     columns, values, expected = ["id int PRIMARY KEY"], ["1"], {"id": 1}
     known = dict(VALUES)
     try:

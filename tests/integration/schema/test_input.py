@@ -8,6 +8,7 @@ from psycopg import errors
 from relay.rules.requests.headers import RESERVED_HEADERS, RESERVED_PREFIXES
 from tests.integration.schema.rows import Connection, column, insert, rows, subscribe, value
 from tests.integration.schema.test_states import ILLEGAL, OTHER_TABLES
+from tests.support.majors import ONLY_STANDARD_STRINGS
 
 MIB = 1024 * 1024
 
@@ -234,6 +235,8 @@ async def test_a_refused_row_fails_its_transaction(producer: Connection) -> None
 
 
 async def test_the_rules_hold_without_standard_conforming_strings(producer: Connection) -> None:
+    if producer.info.server_version >= ONLY_STANDARD_STRINGS:
+        pytest.skip("this PostgreSQL has only standard strings")
     await producer.execute("SET standard_conforming_strings = off")
     await insert(producer, idempotency_key="a]t", headers='{"X-A": "a\\tb"}')
     with pytest.raises(errors.CheckViolation):

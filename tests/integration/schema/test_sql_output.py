@@ -20,6 +20,7 @@ from tests.integration.schema.catalog import catalog
 from tests.integration.schema.rows import connected, value
 from tests.integration.schema.steps import NAMES
 from tests.support.command import completed
+from tests.support.majors import ONLY_STANDARD_STRINGS
 from tests.support.pages import inline_code, snippet
 from tests.support.pages import text as page
 
@@ -62,6 +63,8 @@ async def test_a_first_installation_works_without_a_transaction(new_database: st
 
 async def test_settings_of_the_role_do_not_affect_the_script(new_database: str, copy: str, everything: str) -> None:
     async with connected(new_database) as connection:
+        if connection.info.server_version >= ONLY_STANDARD_STRINGS:
+            pytest.skip("this PostgreSQL has only standard strings")
         name = new_database.rpartition("/")[2]
         await connection.execute(f"ALTER DATABASE {name} SET standard_conforming_strings = off".encode())
         await connection.execute(f"ALTER DATABASE {name} SET escape_string_warning = off".encode())

@@ -10,6 +10,8 @@ from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
 from tests.stress.faults.conftest import Report
 from tests.stress.faults.harness import DATABASE_BACK_S, Harness, harness
+from tests.support.databases import connected
+from tests.support.majors import ONLY_STANDARD_STRINGS
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.timeout(300)
@@ -20,7 +22,6 @@ HOSTILE = {
     "DateStyle": "SQL, DMY",
     "IntervalStyle": "sql_standard",
     "search_path": "nowhere",
-    "standard_conforming_strings": "off",
     "client_encoding": "LATIN1",
     "default_transaction_isolation": "serializable",
     "default_transaction_read_only": "on",
@@ -31,15 +32,17 @@ HOSTILE = {
     "bytea_output": "escape",
     "extra_float_digits": "-15",
     "transform_null_equals": "on",
-    "escape_string_warning": "off",
 }
+OLD_STRINGS = {"standard_conforming_strings": "off", "escape_string_warning": "off"}
 
 
 @pytest.mark.quick
 async def test_everything_works_with_hostile_defaults_of_the_role(
     sandbox: Sandbox, server: Postgres, report: Report
 ) -> None:
-    async with harness(sandbox, server, server.create_database("faults"), defaults=HOSTILE) as running:
+    async with connected(server.dsn()) as connection:
+        defaults = HOSTILE | (OLD_STRINGS if connection.info.server_version < ONLY_STANDARD_STRINGS else {})
+    async with harness(sandbox, server, server.create_database("faults"), defaults=defaults) as running:
         await running.flows(300)
         await locked_for_a_second(running)
         # By the role's own limits, each statement that met the lock would have failed for want of time.
