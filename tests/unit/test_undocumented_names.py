@@ -11,7 +11,8 @@ from uvicorn.server import ServerState
 NAMES = (
     "psycopg:AsyncConnection.wait",
     "psycopg.abc:PQGen",
-    "psycopg.conninfo:conninfo_attempts_async",
+    "psycopg.abc:ConnDict",
+    *(f"psycopg._conninfo_utils:{name}" for name in ("get_param", "is_ip_address", "split_attempts")),
     "psycopg.errors:error_from_result",
     "psycopg.waiting:Wait.R",
     "psycopg.waiting:Wait.RW",

@@ -1,18 +1,23 @@
 """Connects to the first of several hosts or addresses that answers.
 
-The driver gives each of them the whole time limit in turn. A silent first one would use up that of the caller.
+The driver looks up all names first, and then gives each address the whole time limit in turn. One look-up that hangs,
+or a silent first address, would use up the time of the caller.
 """
 
 import asyncio
 import math
+import random
 import traceback
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
 import psycopg
-from psycopg.conninfo import conninfo_attempts_async, conninfo_to_dict, make_conninfo
+from psycopg._conninfo_utils import get_param, is_ip_address, split_attempts
+from psycopg.abc import ConnDict
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from relay.database.connection.look_up import addresses_of
 from relay.tasks import cancel
 
 C = TypeVar("C", bound=psycopg.AsyncConnection[Any] | psycopg.Connection[Any])
@@ -20,15 +25,56 @@ C = TypeVar("C", bound=psycopg.AsyncConnection[Any] | psycopg.Connection[Any])
 
 async def connect_to_any(connect: Callable[[str], Awaitable[C]], dsn: str, *, timeout_s: float) -> C:
     """Returns a connection to one of the addresses of `dsn`. Raises psycopg.OperationalError with every failure."""
-    addresses = await conninfo_attempts_async(conninfo_to_dict(dsn))
-    if len(addresses) == 1:
-        return await connect(make_conninfo("", **addresses[0]))
-    opened = await first_opened([partial(connect, make_conninfo("", **each)) for each in addresses], timeout_s)
+    hosts = _hosts(conninfo_to_dict(dsn))
+    share_s = timeout_s / len(hosts)
+
+    async def to_address(address: ConnDict) -> C:
+        return await connect(make_conninfo("", **address))
+
+    async def to_host(host: ConnDict) -> C:
+        # The next attempt, which another host may answer, begins only when this look-up has ended.
+        addresses = await _addresses(host, timeout_s if len(hosts) > 1 else None)
+        return await _first_of(addresses, to_address, share_s)
+
+    return await _first_of(hosts, to_host, timeout_s)
+
+
+def _hosts(parameters: ConnDict) -> list[ConnDict]:
+    """Returns the parameters for each host, in the order in which libpq tries them."""
+    hosts = _balanced(split_attempts(parameters), parameters)
+    if get_param(parameters, "target_session_attrs") != "prefer-standby":
+        return hosts
+    return [{**each, "target_session_attrs": wanted} for wanted in ("standby", "any") for each in hosts]
+
+
+async def _addresses(host: ConnDict, timeout_s: float | None) -> list[ConnDict]:
+    """Returns the parameters for each address of a host."""
+    name = get_param(host, "host")
+    # A socket's folder begins with a slash, or on Windows with a drive.
+    if not name or name.startswith("/") or name[1:2] == ":" or is_ip_address(name) or get_param(host, "hostaddr"):
+        return [host]
+    try:
+        async with asyncio.timeout(timeout_s):
+            found = await addresses_of(name)
+    except OSError as error:
+        why = str(error) or "no answer from the name server"
+        raise psycopg.OperationalError(f"failed to resolve host {name!r}: {why}") from None
+    return _balanced([{**host, "hostaddr": each} for each in found], host)
+
+
+def _balanced(servers: list[ConnDict], parameters: ConnDict) -> list[ConnDict]:
+    return random.sample(servers, len(servers)) if get_param(parameters, "load_balance_hosts") == "random" else servers
+
+
+async def _first_of(servers: list[ConnDict], connect: Callable[[ConnDict], Awaitable[C]], timeout_s: float) -> C:
+    if len(servers) == 1:
+        return await connect(servers[0])
+    opened = await first_opened([partial(connect, each) for each in servers], timeout_s)
     if not isinstance(opened, list):
         return opened
     lines = (
         f"{each.get('hostaddr') or each.get('host')}:{each.get('port') or 'default port'}: {error}"
-        for each, error in zip(addresses, opened, strict=True)
+        for each, error in zip(servers, opened, strict=True)
     )
     raise type(opened[-1])("; ".join(lines))
 

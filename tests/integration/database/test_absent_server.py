@@ -4,13 +4,16 @@ import asyncio
 import contextlib
 import gc
 import socket
+import threading
 from collections.abc import Iterator
 
 import pytest
+from psycopg import OperationalError
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.connection.faults import UNAVAILABLE
 from relay.database.connection.listing import read_list
+from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
 from relay.database.connection.probe import probe
 from relay.errors import DatabaseUnavailableError
@@ -135,6 +138,52 @@ async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(datab
     names["primary.test"] = ["127.0.0.2", "127.0.0.1"]
     with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))):
         assert await probe(make_conninfo(database, host="primary.test"), timeout_s=2)
+
+
+@pytest.fixture
+def hanging(names, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
+    """The look-ups of `hanging.test` so far, which last until the test ends. `second.test` is this machine."""
+    names["second.test"] = ["127.0.0.1"]
+    asked, ended, resolve = [], threading.Event(), socket.getaddrinfo
+
+    def getaddrinfo(host: str, *arguments, **hints):
+        if host == "hanging.test":
+            asked.append(threading.current_thread())
+            ended.wait()
+        return resolve(host, *arguments, **hints)
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    yield asked
+    ended.set()
+    for each in asked:
+        each.join(1)
+
+
+async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second_host(database: str, hanging) -> None:
+    dsn = make_conninfo(database, host="hanging.test,second.test")
+    assert all(await asyncio.gather(*(probe(dsn, timeout_s=4) for _ in range(8))))
+    # The process can end while a daemon hangs.
+    assert [each.daemon for each in hanging] == [True]
+
+
+async def test_a_hanging_look_up_of_the_second_host_does_not_hold_up_the_first(database: str, hanging) -> None:
+    async with asyncio.timeout(20):
+        assert await probe(make_conninfo(database, host="second.test,hanging.test"), timeout_s=NEVER_S)
+    assert hanging == []
+
+
+@pytest.mark.usefixtures("hanging")
+async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.socket) -> None:
+    login = Login(make_conninfo(dsn_of(port), host="hanging.test,second.test"))
+    async with asyncio.timeout(20):
+        with pytest.raises(OperationalError, match=r"hanging.test.*no answer.*second.test.*Connection refused"):
+            await Connection.connect(login=login, timeout_s=0.2)
+
+
+@pytest.mark.usefixtures("names")
+@pytest.mark.parametrize("wanted", ["read-write", "prefer-standby"])
+async def test_a_first_host_that_does_not_exist_is_passed_over(database: str, wanted: str) -> None:
+    assert await probe(make_conninfo(database, host="absent.test,127.0.0.1", target_session_attrs=wanted), timeout_s=20)
 
 
 async def test_the_error_names_each_host_that_has_failed(port: socket.socket, database: str) -> None:
