@@ -19,7 +19,7 @@ from pydantic import ValidationError
 
 from relay.config import yaml_file
 from relay.config.cross_checks import conflicts
-from relay.config.environment import FILE_VARIABLE, Environment, unknown, variables
+from relay.config.environment import FILE_VARIABLE, Environment, unknown, variables, with_chart_variables
 from relay.config.errors import KeyProblem, Origin, problems_of
 from relay.config.invisible import invisible_characters
 from relay.config.library_files import database_file_faults
@@ -78,6 +78,7 @@ def renewed(settings: Settings, destinations: Iterable[Destination]) -> tuple[De
 
 
 def _read(content: Mapping[str, Any], origin: Origin, environ: Mapping[str, str]) -> Settings:
+    environ = with_chart_variables(environ)
     every = Environment(Settings, environ)
     withheld = only_referred(content, every.overriding, every())
     environment = Environment(Settings, {name: value for name, value in environ.items() if name not in withheld})

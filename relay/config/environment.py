@@ -15,6 +15,8 @@ from relay.config.yaml_file import MAX_DEPTH
 
 PREFIX = "RELAY_"
 FILE_VARIABLE = "RELAY_CONFIG"
+# Every release refuses a RELAY_ variable that it does not know, and the chart cannot tell the version of an image.
+_CHART_VARIABLES = {"OUTBOX_RELAY_WAKE_URL": "RELAY_WEB_WAKE_URL"}
 _SECRET_KEYS = {
     "dsn",
     "listen_dsn",
@@ -73,6 +75,11 @@ class Environment(EnvSettingsSource):
         for path, name in self.overriding.items():
             if not is_utf8(self._environ[name]) and path[-1] not in _SECRET_KEYS:
                 yield KeyProblem(path, "is not UTF-8 text")
+
+
+def with_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
+    """Return `environ` with the chart's values under the names of their settings, unless these are set."""
+    return {**{usual: environ[own] for own, usual in _CHART_VARIABLES.items() if own in environ}, **environ}
 
 
 def _fits(value: object, levels: int) -> bool:

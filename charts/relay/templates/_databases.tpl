@@ -10,9 +10,7 @@
 
 {{- /* The address to which the release's own pods send wake requests, unless the values have one. Empty without any. */ -}}
 {{- define "relay.wakeUrl" -}}
-{{- /* An image before 1.3 refuses to start with the variable. */ -}}
-{{- $old := regexMatch "^v?(0\\.|1\\.[0-2]([^0-9]|$))" (.Values.image.tag | default "" | toString) -}}
-{{- if and (include "relay.wakes" .) (not ((.Values.config).web).wake_url) (not $old) -}}
+{{- if and (include "relay.wakes" .) (not ((.Values.config).web).wake_url) -}}
 http://{{ include "relay.fullname" . }}.{{ .Release.Namespace }}.svc:{{ .Values.service.port | int }}
 {{- end -}}
 {{- end }}

@@ -16,7 +16,8 @@ env:
   - name: RELAY_WEB_PORT
     value: {{ $values.web.port | int | quote }}
   {{- with and .wakes (include "relay.wakeUrl" .root) }}
-  - name: RELAY_WEB_WAKE_URL
+  {{- /* An image before 1.3 refuses the first name, and one before 1.8 ignores the second. */}}
+  - name: {{ regexMatch "^v?1\\.[3-7]([^0-9]|$)" ($values.image.tag | default "" | toString) | ternary "RELAY_WEB_WAKE_URL" "OUTBOX_RELAY_WAKE_URL" }}
     value: {{ . | quote }}
   {{- end }}
   {{- if and .owner $values.migrate.existingSecret }}

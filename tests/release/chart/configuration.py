@@ -11,7 +11,12 @@ MOUNT = "/run/relay"
 
 
 def settings_of(rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]) -> Settings:
-    """Loads the configuration of the pod of `owner`, as in "Job relay-setup", with its files below `root`.
+    """Loads the configuration of the pod of `owner`; see `environment_of`."""
+    return load(environ=environment_of(rendered, owner, root, content))
+
+
+def environment_of(rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]) -> dict[str, str]:
+    """Returns the variables of the pod of `owner`, as in "Job relay-setup", and writes its files below `root`.
 
     `content` is what the Secrets hold, by their names. Any other holds a text of no meaning.
     """
@@ -31,4 +36,4 @@ def settings_of(rendered: list[Manifest], owner: str, root: Path, content: Mappi
     }
     text = one(rendered, "ConfigMap", name)["data"][Path(variables["RELAY_CONFIG"]).name]
     (root / "relay.yaml").write_text(text.replace(MOUNT, f"{root}{MOUNT}"))
-    return load(environ=variables | {"RELAY_CONFIG": str(root / "relay.yaml")})
+    return variables | {"RELAY_CONFIG": str(root / "relay.yaml")}

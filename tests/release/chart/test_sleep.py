@@ -43,12 +43,9 @@ def test_the_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Pa
     [
         (OWN_ADDRESS, "Deployment relay-portal", "https://own.example"),
         ({"service": {"enabled": False}}, "Deployment relay", None),
-        ({"image": {"tag": "1.2.2"}}, "Deployment relay", None),
-        ({"image": {"tag": "1.2"}}, "Deployment relay", None),
-        ({"image": {"tag": "1.2.2", "digest": "sha256:" + 64 * "a"}}, "Deployment relay", None),
         ({}, "Job relay-sync", None),
     ],
-    ids=["an address in the values", "no Service", "an old image", "an old line", "an old digest", "a hook"],
+    ids=["an address in the values", "no Service", "a hook"],
 )
 def test_the_chart_sets_no_address_that_is_unwanted(tmp_path: Path, changed: dict, owner: str, url: str | None) -> None:
     assert settings_of(Helm4().render(WITH_PORTAL | changed), owner, tmp_path, CONTENT).web.wake_url == url

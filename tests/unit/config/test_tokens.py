@@ -118,3 +118,9 @@ def test_the_wake_address_needs_no_other_token_and_no_port(loaded: Load) -> None
     settings = loaded(f"{web}\ndestinations: {{a: {{url: 'https://a.example', signed: false}}}}", ONE=ONE)
     assert settings.resolved_wake_address() == WakeAddress("http://relay", ONE)
     assert [each for each in warnings(settings) if "wake" in each] == []
+
+
+def test_the_charts_wake_address_gives_way_to_the_usual_variable(loaded) -> None:
+    variables = {"RELAY_WEB_WAKE_TOKEN": ONE, "OUTBOX_RELAY_WAKE_URL": "http://service"}
+    assert loaded("", **variables).web.wake_url == "http://service"
+    assert loaded("", **variables, RELAY_WEB_WAKE_URL="http://own").web.wake_url == "http://own"

@@ -1,0 +1,43 @@
+"""`make chart-test`: the image of an earlier release accepts what the chart passes to it, whatever its tag."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.release.chart.configuration import environment_of
+from tests.release.chart.helm import Helm4
+from tests.release.chart.matrix import DATABASE
+from tests.release.chart.pod import specs
+from tests.release.chart.test_configuration import CONTENT
+from tests.release.chart.test_sleep import TOKEN, WITH_PORTAL
+from tests.release.upgrade.checkout import installed
+
+
+def python_of(commit: str, environment: dict[str, str], *arguments: str) -> str:
+    """Returns what the Python of a release prints."""
+    release = installed(commit)
+    argv = [release / ".venv/bin/python", *arguments]
+    done = subprocess.run(argv, cwd=release, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
+@pytest.mark.parametrize(
+    ("commit", "values"), [("c051702", DATABASE), ("28c35d39", WITH_PORTAL)], ids=["the first", "1.2 with sleep"]
+)
+def test_a_release_accepts_the_variables_settings_and_options_of_every_pod(tmp_path: Path, commit: str, values) -> None:
+    rendered = Helm4().render(values | {"image": {"tag": commit}})
+    for owner, spec in specs(rendered).items():
+        environment = environment_of(rendered, owner, tmp_path, CONTENT | {"relay-wake": TOKEN})
+        python_of(commit, environment, "-c", "from relay.config import load; load()")
+        [container] = spec["containers"]
+        if "command" not in container:
+            python_of(commit, environment, "-m", "relay", *container["args"], "--help")
+
+
+def test_a_release_with_its_version_as_the_tag_keeps_its_wake_address(tmp_path: Path) -> None:
+    rendered = Helm4().render(WITH_PORTAL | {"image": {"tag": "1.4"}})
+    environment = environment_of(rendered, "Deployment relay", tmp_path, CONTENT | {"relay-wake": TOKEN})
+    address = python_of("a4dd9a32", environment, "-c", "from relay.config import load; print(load().web.wake_url)")
+    assert address.startswith("http://relay.")
