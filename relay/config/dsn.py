@@ -18,6 +18,7 @@ _URI = re.compile(r"postgres(?:ql)?://")
 # SQLAlchemy names its driver in the scheme.
 _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
 _ANY_SCHEME = re.compile(r"\W*[A-Za-z][\w+:-]*://")
+_DOTNET = re.compile(r"[A-Z][A-Za-z ]*=[^;]*;")
 _UNKNOWN = re.compile(r'(?:invalid URI query parameter:|invalid connection option) "([A-Za-z_]{1,40})"\s*')
 # For libpq, the first "@" ends the user and password, unless a "/" comes before it.
 _URI_PARTS = re.compile(_URI.pattern + r"(?:(?P<user>[^@/]*)@)?(?P<hosts>[^/?]*)(?P<path>[^?]*)")
@@ -43,6 +44,8 @@ def dsn_fault(text: str) -> str | None:
         return _ADVICE if _cut_short(text) or not _plausible(parts) else None
     if _ANY_SCHEME.match(text) and not _URI.match(text):
         return "a URL must begin with postgresql://, without quotes, spaces or a prefix such as jdbc:"
+    if _DOTNET.match(text):
+        return "separates its parts with semicolons, as .NET does; write postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
     if name := _unknown_parameter(text):
         return (
             f"has the parameter {name}, which libpq does not know; if your application needs it, give the relay a "

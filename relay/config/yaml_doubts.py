@@ -17,6 +17,7 @@ _BARE_TAG = re.compile(r"!\s")
 # A telephone number, a hash with one letter e, a hexadecimal address, and a time of day in YAML 1.1.
 _NO_QUANTITY = re.compile(r"\+[0-9]+|[0-9]{3,}[eE][0-9]+|0x[0-9a-fA-F]{17,}|[0-9]+(:[0-9]+)+")
 _LOST_ZERO = re.compile(r"[0-9]+\.[0-9]+0")
+_VERSION_KEY = re.compile(r"version|release|(?<![a-z])(v|ver|rev)$", re.IGNORECASE)
 _SWITCHES = frozenset({"yes", "no", "on", "off"})
 # The settings that take any text, beside those that take any JSON.
 _FREE_TEXT = frozenset({"headers", "parameters", "description", "name", "prefix", "content", "username", "query"})
@@ -51,7 +52,7 @@ def _of_type(written: str, value: Value, path: KeyPath) -> str | None:
     if isinstance(value, str):
         is_switch = value in _SWITCHES
         return "is text, not true or false; write one of these, or put the text in quotes" if is_switch else None
-    is_version = "version" in str(path[-1]).lower() and _LOST_ZERO.fullmatch(written)
+    is_version = _VERSION_KEY.search(str(path[-1])) and _LOST_ZERO.fullmatch(written)
     if is_version or _NO_QUANTITY.fullmatch(written):
         return "is read as a number, which is written otherwise; put it in quotes if it is text"
     return None

@@ -61,6 +61,8 @@ def instead(report: Report, job: JobSummary) -> str:
             return f"; `relay dead redrive {job.id}` sends it again"
         if job.retry_at is not None:
             return f"; `relay job retry {job.id}` makes it due now"
+        if report.verb == "redrive" and job.status in {"pending", "blocked"}:
+            return f"; `relay job show {job.id}` says why it waits"
     elif report.verb == "cancel" and job.status == "dead":
         return f"; `relay dead discard {job.id}` gives it up"
     elif report.verb == "discard" and job.status in {"pending", "blocked", "unrouted"}:

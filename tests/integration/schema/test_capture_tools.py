@@ -136,6 +136,7 @@ async def test_a_partition_that_keeps_its_name_has_only_a_warning_and_can_send_a
     shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE} {UNDER.format(parent='all_orders', child='orders')}")
     shop.writer.execute("INSERT INTO all_orders VALUES (2), (100)")
     assert list(await problems(shop.dsn)) == ["attached"]
+    assert "a partition of app.all_orders," in (await problems(shop.dsn))["attached"]
     shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
     shop.owner.execute("SELECT outbox.snapshot_step('orders', NULL, 10)")
     assert [key for _, key in shop.lanes()] == ["orders:2", "orders:1", "orders:2"]

@@ -127,6 +127,8 @@ def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
         ("Postgresql://relay:hunter2@h/app", "must begin with postgresql://"),
         (" postgresql://relay:hunter2@h/app", "must begin with postgresql://"),
         ("mysql://relay:hunter2@h/app", "must begin with postgresql://"),
+        ("Host=h;Port=5432;Database=app;Password=hunter2", "with semicolons, as .NET does"),
+        ("Server=h; User Id=relay; Password=hunter2", "with semicolons, as .NET does"),
         # Here the unknown name may be a part of the password.
         ("postgresql://h/app?password=a&hunter2=b", "percent-encode"),
         ("postgresql://relay:a@b?hunter2=c@h/app", "percent-encode"),

@@ -26,6 +26,8 @@ def in_body(*lines: str) -> str:
         ("commit: 1234e56", "is read as a number"),
         ("wallet: 0x52908400098527886e0f", "is read as a number"),
         ("api_version: 1.10", "is read as a number"),
+        ("ver: 1.10", "is read as a number"),
+        ("release: 2.20", "is read as a number"),
         ("unfurl_links: no", "is text, not true or false"),
     ],
 )
@@ -47,7 +49,7 @@ def test_a_value_that_yaml_reads_otherwise_is_valid_and_gets_a_warning(loaded: L
         ["nothing: # on purpose"],
         ["inner: #comment", "  a: 1"],
         ["a: &shared paid", "b: *shared"],
-        ["amount: 19.90", "colour: 0xFF0000", "limit: 1e6", "version: 1.0", "country: NO"],
+        ["amount: 19.90", "colour: 0xFF0000", "limit: 1e6", "version: 1.0", "turnover: 1.50", "country: NO"],
     ],
     ids=str,
 )

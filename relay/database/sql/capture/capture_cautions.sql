@@ -11,7 +11,7 @@ SELECT c.tbl::text AS "table", outbox.capture_size_warning(c.tbl) AS size_warnin
        to_jsonb(parse_ident(c.tbl::text)) <> outbox.capture_definition(c.tbl) -> 'source'
        AND outbox.capture_successor(c.tbl) IS NULL AS renamed,
        CASE WHEN outbox.capture_definition(c.tbl) -> 'partition' = 'false' AND outbox.capture_successor(c.tbl) IS NULL
-            THEN nullif(pg_partition_root(c.tbl), c.tbl)::text END AS parent,
+            THEN nullif(pg_partition_root(c.tbl), c.tbl)::regclass::text END AS parent,
        ARRAY(WITH RECURSIVE child (id) AS (
                  SELECT i.inhrelid FROM pg_inherits i WHERE i.inhparent = c.tbl
                   UNION
