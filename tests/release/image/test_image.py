@@ -17,11 +17,13 @@ from pathlib import Path
 
 import psycopg
 import pytest
+import yaml
 from aiohttp import web
 
 from relay import __version__
 from tests.release.image.store import BASE, HARDENED, IMAGE, Store
-from tests.support.pages import inline_code, table, text
+from tests.support.databases import silent_server
+from tests.support.pages import inline_code, snippet, table, text
 from tests.support.receiver import Arrival, Receiver
 
 pytestmark = pytest.mark.timeout(600)
@@ -212,7 +214,7 @@ async def test_migrate_sync_check_run_deliver_and_stop(
     assert arrival.body == b'{"order": 42}'
 
     [_, *command] = containers.store.inspect("image", IMAGE)["Healthcheck"]["Test"]
-    assert await asyncio.to_thread(replica.exec, *command) == 0
+    assert await asyncio.to_thread(replica.exec, "env", "http_proxy=http://127.0.0.1:9", "no_proxy=", *command) == 0
     namespace = replica.namespace()
     await asyncio.to_thread(containers.store.podman, "stop", f"--time={GRACE_S}", replica.name)
     assert replica.ended() == 0
@@ -241,6 +243,20 @@ async def test_a_stopping_container_finishes_the_jobs_in_flight(
     assert await asyncio.to_thread(replica.ended) == 0
     assert await statuses(new_database) == ["done"]
     assert [each for each in replica.logs() if each["level"] in {"warning", "error"}] == []
+
+
+@pytest.mark.parametrize(("init", "code"), [(True, 128 + signal.SIGTERM), (False, 128 + signal.SIGKILL)])
+async def test_the_small_deployment_stops_during_its_migration_only_with_init(
+    store: Store, *, init: bool, code: int
+) -> None:
+    service = yaml.safe_load(snippet("docs/deploy/small.md", "compose"))["services"]["relay"]
+    options = ["--init"] if init and service["init"] else []
+    async with silent_server() as silent:
+        options += ["--entrypoint", json.dumps(service["entrypoint"]), "--env", f"RELAY_DATABASE_DSN={silent.dsn}"]
+        replica = Containers(store, (*options, "--env", "RELAY_DATABASE_CONNECT_TIMEOUT_S=60")).start()
+        await asyncio.wait_for(silent.asked.wait(), 120)
+        await asyncio.to_thread(store.podman, "stop", "--time=10", replica.name)
+    assert replica.ended() == code
 
 
 async def test_the_health_check_fails_where_no_replica_answers(store: Store) -> None:
