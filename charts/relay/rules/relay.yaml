@@ -159,14 +159,15 @@ groups:
           summary: The endpoints of {{ $value }} tenants fail at once, which points at the network of the replicas
 
       - alert: RelayVacuumHeldBack
-        # The dead rows come first: recurring entities can fall behind within minutes. The last part is for a sample
-        # of an older replica, which names no holder.
+        # A holder, such as a backup, does no harm beside few dead rows, until the transaction ids run out. The last part
+        # is for a sample of an older replica, which names no holder.
         expr: |
           max by (namespace, job, database, holder) (relay_vacuum_holder) > 5e4
             or max by (namespace, job, database, holder) (relay_vacuum_holder) and on (namespace, job, database)
-              (max by (namespace, job, database) (relay_vacuum_held_seconds) > 900 or max by (namespace, job, database) (relay_vacuum_horizon) > 1e6)
+              max by (namespace, job, database) (relay_vacuum_horizon) > 1e9
             or on (namespace, job, database)
               (max by (namespace, job, database) (relay_vacuum_held_seconds) > 900 or max by (namespace, job, database) (relay_vacuum_horizon) > 1e6)
+                and max by (namespace, job, database) (relay_table_dead_rows) > 5e4
         for: 1m
         labels:
           severity: warning

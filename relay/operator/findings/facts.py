@@ -60,6 +60,7 @@ class NamedJobs:
     dead_since: datetime | None = None
     death: LastError | None = None
     lease_end: datetime | None = None
+    retry_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)

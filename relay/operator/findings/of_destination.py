@@ -174,15 +174,25 @@ class _Rule:
     def _is_more_than_a_retry(self) -> bool:
         it, condition = self._it, self._it.condition
         has_delivered = it.done_per_s > 0 or (it.last_hour is not None and it.last_hour.success_ratio > 0)
-        if self._is_one_job():
+        if self._is_one_job() or self._awaits_first_retry():
             return False
+        # A run has just delivered the retry, and its next beat will record that.
+        is_over = it.done_per_s > 0 and self._jobs.failing_id is None and self._facts.visit_s is not None
         return (
             not has_delivered
             or it.failing_since is None  # a resume has reset it after a long outage
-            or self._facts.age_s(it.failing_since) >= LATE_S
+            or (self._facts.age_s(it.failing_since) >= LATE_S and not is_over)
             or (condition is not None and condition.breaker == "half_open")
             or (it.retrying >= SEVERAL and (condition is None or condition.breaker != "held"))
         )
+
+    def _awaits_first_retry(self) -> bool:
+        """Whether one or two jobs have failed once, and their retry comes soon, or with the next run."""
+        jobs = self._jobs
+        if jobs.failing_attempts != 1 or jobs.failure is None or jobs.retry_at is None or self._topics.topics:
+            return False
+        is_soon = (jobs.retry_at - jobs.failure.at).total_seconds() < LATE_S
+        return is_soon and self._facts.age_s(jobs.retry_at) < self._late_s
 
     def _is_one_job(self) -> bool:
         """Whether only one job fails, and another was delivered since it first did."""
@@ -202,7 +212,7 @@ class _Rule:
         is_frequent = traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES
         is_frequent = is_frequent and not self._is_full()
         lasts_s = LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S
-        is_lasting = self._facts.age_s(jobs.failing_since) >= lasts_s
+        is_lasting = self._facts.age_s(jobs.failing_since) >= lasts_s and not self._awaits_first_retry()
         if self._delivers_others() and (is_frequent or is_lasting or self._has_stopped()):
             cause = f"other jobs arrive, but those of {self._named_topics()} fail, such as job {jobs.failing_id}"
         elif is_frequent:

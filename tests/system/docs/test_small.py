@@ -137,11 +137,18 @@ async def test_cron_delivers_in_silence_and_the_watch_speaks_only_without_it(
     machine: Machine, receiver: Receiver
 ) -> None:
     *settings, line = machine.example("cron").splitlines()
-    watch = "sh", "-c", machine.example("watch")
+    watch = "sh", "-c", "sleep() { :; }; " + machine.example("watch")
     assert (await machine.run(BIN / "relay", "sync", **machine.variables)).returncode == 0
     alarm = await machine.run(*watch, **machine.variables)
     assert (alarm.returncode, "no replica serves this database" in alarm.stdout) == (1, True)
     done = await machine.run("sh", "-c", line.split(maxsplit=5)[5], **dict(each.split("=") for each in settings))
     assert (done.returncode, done.stdout, done.stderr, len(receiver.arrivals)) == (0, "", "", 1)
     calm = await machine.run(*watch, **machine.variables)
+    assert (calm.returncode, calm.stdout) == (0, "")
+
+
+@pytest.mark.long
+async def test_the_watch_is_silent_if_a_relay_is_back_at_its_second_look(machine: Machine) -> None:
+    restarting = "relay sync >/dev/null; sleep() { relay run --until-idle >/dev/null 2>&1; }; "
+    calm = await machine.run("sh", "-c", restarting + machine.example("watch"), **machine.variables)
     assert (calm.returncode, calm.stdout) == (0, "")

@@ -14,7 +14,7 @@
 -- locks   none.
 -- index   job_due, job_running, job_dead, job_pkey; attempt_pkey, which has at most 50 rows of a job.
 -- order   none.
-SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
+SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts, worst.run_at AS retry_at,
        -- A redrive counts the attempts from 1 again, and retention may have deleted the first one.
        coalesce((SELECT a.failed_at
                    FROM outbox.attempt a
@@ -34,19 +34,19 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
                 WHERE j.status = 'running' AND j.destination = n.name AND %(running)s::boolean
                 LIMIT %(cap)s) c) running
   LEFT JOIN LATERAL (
-       SELECT c.id, c.attempts, coalesce(c.scheduled_at, c.created_at) AS due_since
+       SELECT c.id, c.attempts, c.run_at, coalesce(c.scheduled_at, c.created_at) AS due_since
          FROM (SELECT e.*
                  FROM unnest('{0,1,2,3}'::smallint[]) AS level (priority)
                 CROSS JOIN unnest('{t}'::boolean[]) AS kind (retries)
                 CROSS JOIN LATERAL (
-                      (SELECT k.id, k.attempts, k.scheduled_at, k.created_at
+                      (SELECT k.id, k.attempts, k.run_at, k.scheduled_at, k.created_at
                          FROM outbox.job k
                         WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
                           AND (k.attempts > 0) = kind.retries
                         ORDER BY k.run_at, k.id
                         LIMIT 5)
                        UNION ALL
-                      (SELECT k.id, k.attempts, k.scheduled_at, k.created_at
+                      (SELECT k.id, k.attempts, k.run_at, k.scheduled_at, k.created_at
                          FROM outbox.job k
                         WHERE k.status = 'pending' AND k.destination = n.name AND k.priority = level.priority
                           AND (k.attempts > 0) = kind.retries
@@ -56,10 +56,12 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts,
                SELECT r.*
                  FROM unnest(running.retries) AS i (id)
                 CROSS JOIN LATERAL (
-                      SELECT k.id, k.attempts - 1, k.scheduled_at, k.created_at FROM outbox.job k WHERE k.id = i.id LIMIT 1
-                      ) r
+                      SELECT k.id, k.attempts - 1, k.run_at, k.scheduled_at, k.created_at
+                        FROM outbox.job k
+                       WHERE k.id = i.id
+                       LIMIT 1) r
                 UNION ALL
-               SELECT k.id, k.attempts, k.scheduled_at, k.created_at
+               SELECT k.id, k.attempts, k.run_at, k.scheduled_at, k.created_at
                  FROM outbox.job k
                 WHERE k.id = n.failing_id AND (k.status = 'pending' AND k.attempts > 0) IS TRUE) c
         ORDER BY c.attempts DESC, c.id

@@ -32,6 +32,7 @@ ALWAYS, ZERO = f"1x{MINUTES}", f"0x{MINUTES}"
 PASSING = (
     Gauge("relay.vacuum.held", "", "", 1_000),
     Gauge("relay.vacuum.horizon", "", "", 2e6),
+    Gauge("relay.table.dead_rows", "", "", 60_000),
     Gauge("relay.destination.disagreement", "shop", "", 1),
 )
 
