@@ -19,6 +19,7 @@ from relay.database.connection.faults import (
 )
 from relay.errors import ShortageError
 from relay.http.resources.shortage import shortage
+from relay.model.loop import LoopName
 from relay.rules.backoff import doubled_s
 from relay.telemetry import event, shortages
 
@@ -26,6 +27,7 @@ _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _LONGEST_PAUSE_S = 5.0
 # A conflict that passes, or a step that is merely under way, ends sooner than this.
 _LASTING_S = 10.0
+_CLAIMS = frozenset({LoopName.CLAIM, LoopName.ENDPOINT_CLAIM})
 
 Step = Callable[[], Awaitable[float]]
 Fault = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
@@ -69,7 +71,9 @@ class Loop:
     def undone(self) -> str | None:
         """Why the loop cannot do its work, also after it has ended; None unless its last step failed or hangs."""
         now_s = time.monotonic()
-        if self.failure is not None and not (self._is_conflict and now_s - self.failure[0] < _LASTING_S):
+        # Maintenance can wait for the next run, but a run in which no claim has succeeded has done nothing.
+        may_pass = self._is_conflict and (self.succeeded_s > -math.inf or self.name not in _CLAIMS)
+        if self.failure is not None and not (may_pass and now_s - self.failure[0] < _LASTING_S):
             return self.failure[1]
         return "its last step did not end" if now_s - self._step_began_s >= _LASTING_S else None
 
