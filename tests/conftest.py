@@ -20,6 +20,7 @@ from psycopg.rows import TupleRow
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.local.stand import POSTGRES_PORT
+from tests.support.beats import beating
 from tests.support.majors import binaries
 from tests.support.pgpool import pgpool
 from tests.support.pooler import pgbouncer
@@ -193,6 +194,13 @@ async def connection(database: str) -> AsyncIterator[Connection]:
     """A connection to `database`, in autocommit."""
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
         yield connection
+
+
+@pytest.fixture
+async def _beats(database: str) -> AsyncIterator[None]:
+    """Keeps the replicas alive whose rows the test writes into `database`."""
+    async with beating(database):
+        yield
 
 
 @pytest.fixture

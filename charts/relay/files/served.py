@@ -18,14 +18,17 @@ from relay.config import load
 KUBECTL = f"kubectl --namespace {namespace}"
 SERVED = """
 SELECT d.name,
-       EXISTS (SELECT FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s' AND d.name = ANY (r.destinations))
+       EXISTS (SELECT
+                 FROM outbox.replica r
+                WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+                  AND d.name = ANY (r.destinations))
   FROM outbox.destination d
  WHERE d.retired_at IS NULL
  ORDER BY d.name
 """
 # A database that sleeps has no row in outbox.replica.
 VISITED = """
-SELECT unnest(v.destinations) FROM outbox.visit v WHERE extract(epoch FROM now() - v.seen_at) < 2 * v.every_s + 30
+SELECT unnest(v.destinations) FROM outbox.visit v WHERE abs(extract(epoch FROM now() - v.seen_at)) < 2 * v.every_s + 30
 """
 AT_ONCE = 8
 # How long after the wait the databases may take to answer.

@@ -180,7 +180,7 @@ def expected_report(operation: str, **numbers: object) -> dict[str, object]:
 
 
 @pytest.fixture
-async def replica(database: str) -> AsyncIterator[str]:
+async def replica(database: str, _beats: None) -> AsyncIterator[str]:
     """The name of a live replica of billing and search, which started 90 min ago."""
     async with Database(database, name="relay r1-0badcafe") as connections:
         destinations = [Destination(name, "") for name in ("billing", "search")]

@@ -18,9 +18,6 @@ from tests.support.postgres import Postgres
 
 #: No server listens in this folder.
 AWAY = "host=/nonexistent-folder dbname=away password=hunter2-away"
-#: Keeps the fixture `replica` alive however long a test takes.
-#: With `joined_at`, a time in the future would be a beat from before the clock was set back.
-STAY_ALIVE = "UPDATE outbox.replica SET joined_at = NULL, seen_at = now() + interval '1 h'"
 #: The last visit of a replica of billing and search, so many seconds ago. Visits have stopped after 630 s.
 VISIT = """
 INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)

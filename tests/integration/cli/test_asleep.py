@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cli.conftest import Connection, Insert, Relay, Result, configure
-from tests.integration.cli.shards import STAY_ALIVE, VISIT, Shards, _second, dsns, query, shards
+from tests.integration.cli.shards import VISIT, Shards, _second, dsns, query, shards
 from tests.support.databases import dbname
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
@@ -51,7 +51,6 @@ async def test_a_database_is_unserved_once_its_visits_have_stopped(
 
 @pytest.mark.usefixtures("replica")
 async def test_a_database_with_a_replica_is_awake_despite_a_recent_visit(relay: Relay, connection: Connection):
-    await connection.execute(STAY_ALIVE)
     await connection.execute(VISIT, [0])
     await relay("sync")
     status = (await relay("status", "--json")).json

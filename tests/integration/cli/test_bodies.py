@@ -23,7 +23,7 @@ PAYLOAD = '{"text": "a\u009b2Jb"}'
 SENT = '{"text":"a\u009b2Jb","id":"k-chat","key":"[withheld]"}'
 REPLICA = (
     "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"
-    " VALUES (%s, %s, now(), '{}', now() + interval '1 h', true)"
+    " VALUES (%s, %s, now(), '{}', now(), true)"
 )
 
 

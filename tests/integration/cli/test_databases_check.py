@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.integration.cli.conftest import Result, configure
-from tests.integration.cli.shards import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
+from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, shards
 from tests.support.databases import dbname
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
@@ -19,7 +19,6 @@ def found(result: Result, subject: str) -> list[tuple[str | None, str, str]]:
 async def test_the_configuration_is_checked_once_and_each_database(
     shards: Shards, dsns: dict[str, str], database: str, new_database: str
 ) -> None:
-    query(database, STAY_ALIVE)
     shards.configure({"north": database, "alias": database, "new": new_database, "south": dsns["south"]})
     result = await shards("check", "--json")
     assert result.code == 1

@@ -5,7 +5,7 @@ import json
 import signal
 
 from tests.integration.cli.conftest import SECRETS, words
-from tests.integration.cli.shards import AWAY, STAY_ALIVE, Shards, _second, add_job, dsns, query, shards
+from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
 from tests.support.command import start_relay
 from tests.support.databases import silent_server
 
@@ -16,7 +16,6 @@ async def test_status_shows_troubled_databases_first(
     shards: Shards, dsns: dict[str, str], database: str, new_database: str, replica: str
 ) -> None:
     south = dsns["south"]
-    query(database, STAY_ALIVE)
     shards.configure({"north": database, "south": south, "new": new_database, "away": AWAY})
     await shards("sync")
     for dsn in (database, south, south):

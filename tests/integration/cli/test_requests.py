@@ -65,7 +65,7 @@ async def test_the_status_of_a_destination_lists_its_entries(relay):
 async def test_sync_refuses_requests_while_a_replica_of_an_earlier_release_runs(relay, connection):
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"
-        " SELECT name, version, now(), '{}', now() + interval '1 h', true"
+        " SELECT name, version, now(), '{}', now(), true"
         "   FROM (VALUES ('earlier', '1.1.9'), ('same', %s), ('later', '1.10.0')) AS r (name, version)",
         [__version__],
     )

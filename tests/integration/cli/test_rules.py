@@ -138,9 +138,8 @@ async def test_sync_switches_no_rule_on_while_a_replica_of_an_earlier_release_li
 ) -> None:
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at)"
-        " VALUES ('earlier', '0.1.0', now(), '{}', now() + interval '1 h')"
+        " VALUES ('earlier', '0.1.0', now(), '{}', now())"
     )
-    await connection.execute("UPDATE outbox.replica SET joined_at = NULL, seen_at = now() + interval '1 h'")
     for rule in ("max_age_s: 1h", "latest_only: [a]", "filter: {path: $.a, eq: 1}"):
         configure(configured, BILLING, f"{BILLING}\n    {rule}")
         refused = await relay("sync")

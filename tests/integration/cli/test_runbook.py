@@ -18,7 +18,7 @@ BACKOFF = {"attempts": "3", "claims": "3", "run_at": "now() + interval '5 h'"}
 DIED = {**DEAD, "finished_at": "now()"}
 REPLICA = """
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
-VALUES ('r1', '0.1.0', now(), now() + interval '1 d', '{billing}', jsonb_build_object('billing', jsonb_build_object(
+VALUES ('r1', '0.1.0', now(), now(), '{billing}', jsonb_build_object('billing', jsonb_build_object(
         'breaker', 'open', 'until', extract(epoch FROM now()) + 30, 'error', jsonb_build_object(
             'at', extract(epoch FROM now()), 'class', 'tls', 'detail', %s::text, 'trace_id', NULL))))
     ON CONFLICT (name) DO UPDATE SET state = excluded.state
@@ -58,7 +58,7 @@ async def printed(relay: Relay, command: str, **variables: str) -> str:
     return result.out + result.err
 
 
-@pytest.mark.usefixtures("troubles")
+@pytest.mark.usefixtures("troubles", "_beats")
 async def test_every_symptom_has_a_command_that_shows_it(relay: Relay, connection: Connection) -> None:
     await connection.execute(REPLICA, ["certificate has expired"])
     await connection.execute(ENDPOINT)
@@ -86,7 +86,7 @@ def test_no_incident_takes_more_than_three_and_two_commands() -> None:
     assert [title for title, cause, repair in incidents() if len(cause) > 3 or len(repair) > 2] == []
 
 
-@pytest.mark.usefixtures("troubles")
+@pytest.mark.usefixtures("troubles", "_beats")
 async def test_the_commands_for_four_incidents_print_what_is_said(relay: Relay, connection: Connection) -> None:
     for title, cause, repair in incidents()[:4]:
         detail = TIMEOUT if "hangs" in title else "certificate has expired"

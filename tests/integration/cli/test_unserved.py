@@ -5,16 +5,11 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cli.conftest import Connection, Relay, Result, configure
-from tests.integration.cli.shards import STAY_ALIVE
 
 AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"
 REGISTER = "INSERT INTO outbox.destination (name, topics) VALUES (%s, '{*}')"
 
-
-@pytest.fixture(autouse=True)
-async def _running(replica: str, connection: Connection) -> None:
-    """A replica of billing and search, which stays live however long the test takes."""
-    await connection.execute(f"{STAY_ALIVE} WHERE name = %s", [replica])
+pytestmark = pytest.mark.usefixtures("replica")
 
 
 def unserved(result: Result) -> list[tuple[str, str]]:

@@ -6,7 +6,7 @@ from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 
 _DISAGREEING = """
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, fingerprints)
-SELECT n.name, '0.1.0', now(), now() + interval '1 h', '{}',
+SELECT n.name, '0.1.0', now(), now(), '{}',
        jsonb_build_object(%s::text, jsonb_build_object('url', n.name, 'secrets', '[]'::jsonb, 'since', 0))
   FROM unnest('{here,there}'::text[]) AS n (name)
 """

@@ -174,9 +174,9 @@ async def test_a_hanging_look_up_of_the_second_host_does_not_hold_up_the_first(d
 
 @pytest.mark.usefixtures("hanging")
 async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.socket) -> None:
-    login = Login(make_conninfo(dsn_of(port), host="hanging.test,second.test"))
+    login = Login(make_conninfo(dsn_of(port), host="hanging.test,127.0.0.1"))
     async with asyncio.timeout(20):
-        with pytest.raises(OperationalError, match=r"hanging.test.*no answer.*second.test.*Connection refused"):
+        with pytest.raises(OperationalError, match=r"hanging.test.*no answer.*127.0.0.1.*Connection refused"):
             await Connection.connect(login=login, timeout_s=0.2)
 
 

@@ -15,6 +15,7 @@ from tests.support.table import rows, until, value
 
 Join = Callable[[str], Awaitable[Fleet]]
 EXPIRE = "UPDATE outbox.replica SET seen_at = now() - interval '16 s' WHERE name = %s"
+SET_BACK = "UPDATE outbox.replica SET seen_at = seen_at + interval '1 h', joined_at = joined_at + interval '1 h'"
 IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 
 
@@ -87,12 +88,44 @@ async def test_a_clock_that_is_set_back_separates_no_replicas(join: Join, connec
     one, two = await join("one"), await join("two")
     for each in (one, two, one, two):
         await known(each)
-    await connection.execute(
-        "UPDATE outbox.replica SET seen_at = seen_at + interval '1 h', joined_at = joined_at + interval '1 h'"
-    )
+    await connection.execute(SET_BACK)
     for each in (one, two, one):
-        await known(each)
+        assert (await known(each)).keys() == {"one", "two"}
     assert await known(two) == {"one": True, "two": True}
+
+
+async def test_a_replica_killed_before_the_clock_was_set_back_counts_for_15_s(
+    join: Join, connection: Connection
+) -> None:
+    one, killed = await join("one"), await join("killed")
+    for each in (one, killed, one, killed):
+        await known(each)
+    await connection.execute(SET_BACK)
+    for _ in range(2):
+        assert (await known(one)).keys() == {"one", "killed"}
+    await connection.execute("UPDATE outbox.replica SET seen_at = seen_at - interval '15 s' WHERE name = 'killed'")
+    assert await known(one) == {"one": True}
+
+
+async def test_a_beat_waits_for_no_other_row_after_the_clock_was_set_back(join: Join, connection: Connection) -> None:
+    one, two = await join("one"), await join("two")
+    for each in (one, two):
+        await known(each)
+    await connection.execute(SET_BACK)
+    async with connection.transaction():
+        await connection.execute("SELECT FROM outbox.replica WHERE name = 'two' FOR UPDATE")
+        assert (await known(one)).keys() == {"one", "two"}
+
+
+async def test_a_resume_from_before_the_clock_was_set_back_hides_no_retry_after(
+    join: Join, connection: Connection
+) -> None:
+    one, two = await join("one"), await join("two")
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, resumed_at) VALUES ('shop', now() + interval '1 h')"
+    )
+    await two.beat({"shop": {"breaker": "held", "until": 1}}, idle=False)
+    assert [each.name for each in await one.beat({}, idle=False) if each.held] == ["two"]
 
 
 async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, connection: Connection) -> None:

@@ -92,17 +92,18 @@ async def test_sync_is_refused_without_the_indexes(installation: Installation, o
     assert await column(owner, TOPICS) == []
 
 
+@pytest.mark.parametrize("dead", ["-16 s", "1 h"], ids=["silent", "before the clock was set back"])
 async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
-    copy: str, installation: Installation, owner: Connection
+    copy: str, installation: Installation, owner: Connection, dead: str
 ) -> None:
     await migrate(copy, endpoints=True)
     await owner.execute(
         "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, knows_rules)"
-        " VALUES ('old', '0.1.0', now(), now() + interval '1 hour', '{}', true)"
+        " VALUES ('old', '0.1.0', now(), now(), '{}', true)"
     )
     await assert_sync_is_refused(installation, owner, "replicas of an earlier release run (old)")
     assert await column(owner, TOPICS) == []
-    await owner.execute("UPDATE outbox.replica SET seen_at = now() - interval '16 s'")
+    await owner.execute("UPDATE outbox.replica SET seen_at = now() + %s::interval", [dead])
     assert (await installation.command("sync")).code == 0
     assert await column(owner, TOPICS) == ["invoice.sent", "order.paid", "order.shipped"]
 

@@ -18,6 +18,7 @@ from tests.integration.portal import customers as portal
 from tests.integration.tenants.policy import policy
 from tests.integration.web import dashboard
 from tests.integration.web.seed import seed
+from tests.support.beats import beating
 from tests.support.postgres import Postgres
 
 POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000)
@@ -51,6 +52,7 @@ async def world(postgres: Postgres) -> AsyncIterator[World]:
         dashboard.site(dsn, endpoints=POLICY) as site,
         site.program(dashboard.TOKENS["admin"]) as admin,
         portal.site(scope := Scope(database, POLICY, "acme", "Ada")) as customers,
+        beating(dsn),
     ):
         await seed(connection)
         await sync_catalogue(database, POLICY, generation=0, actor="test")

@@ -11,7 +11,7 @@ from tests.integration.web.seed import Seeded, seed
 
 
 @pytest.fixture
-async def seeded(connection: Connection) -> Seeded:
+async def seeded(connection: Connection, _beats: None) -> Seeded:
     """An outbox with many problems."""
     return await seed(connection)
 

@@ -13,10 +13,9 @@ INSERT INTO outbox.destination (name, topics, on_dead, paused_at, paused_why) VA
     ('search', '{order.*}', 'skip', NULL, NULL),
     ('shipping', '{order.paid}', 'block', now() - interval '9 min', 'their maintenance until 18:00')
 """
-# The row does not expire within a test.
 _REPLICA = """
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
-VALUES ('relay-0-5e1f00d5', '0.1.0', now() - interval '1 d', now() + interval '1 d', '{billing,search,shipping}',
+VALUES ('relay-0-5e1f00d5', '0.1.0', now() - interval '1 d', now(), '{billing,search,shipping}',
         jsonb_build_object('billing', jsonb_build_object(
             'breaker', 'open', 'until', extract(epoch FROM now()) + 30, 'error', jsonb_build_object(
                 'at', extract(epoch FROM now()), 'class', 'status', 'detail', 'answered 503 Service Unavailable',
@@ -109,7 +108,7 @@ class Seeded:
 
 
 async def seed(connection: Connection) -> Seeded:
-    """Fills an empty outbox."""
+    """Fills an empty outbox. Its replica needs `beating` to live longer than 15 s."""
     await connection.execute(_DESTINATIONS)
     await connection.execute(_REPLICA)
     await connection.execute(_REPLAY)

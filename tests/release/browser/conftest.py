@@ -50,7 +50,7 @@ async def rules() -> str:
 
 
 @pytest.fixture
-async def seeded(connection: Connection) -> Seeded:
+async def seeded(connection: Connection, _beats: None) -> Seeded:
     """An outbox with many problems."""
     return await seed(connection)
 

@@ -246,25 +246,26 @@ spec:
           \ hook has\nfailed in `pending-rollback`, where it refuses every upgrade.\n\"\"\"\n\nimport asyncio\nimport sys\n\
           import threading\nimport time\nfrom collections import defaultdict\n\nimport psycopg\n\nfrom relay.config import\
           \ load\n\n[namespace, deployment, wait_s] = sys.argv[1:]\nKUBECTL = f\"kubectl --namespace {namespace}\"\nSERVED\
-          \ = \"\"\"\nSELECT d.name,\n       EXISTS (SELECT FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s'\
-          \ AND d.name = ANY (r.destinations))\n  FROM outbox.destination d\n WHERE d.retired_at IS NULL\n ORDER BY d.name\n\
-          \"\"\"\n# A database that sleeps has no row in outbox.replica.\nVISITED = \"\"\"\nSELECT unnest(v.destinations)\
-          \ FROM outbox.visit v WHERE extract(epoch FROM now() - v.seen_at) < 2 * v.every_s + 30\n\"\"\"\nAT_ONCE = 8\n# How\
-          \ long after the wait the databases may take to answer.\nMARGIN_S = 30\nNAMED = 10\n\n\ndef look(section):\n   \
-          \ \"\"\"Returns for each registered destination whether a replica has it, or the name of the error.\"\"\"\n    try:\n\
-          \        # The image of the first release has no `current_dsn`.\n        dsn = getattr(section, \"current_dsn\"\
-          , section.dsn.text)()\n        with connect(dsn, autocommit=True, prepare_threshold=None, connect_timeout=10) as\
-          \ database:\n            while True:\n                served = dict(database.execute(SERVED).fetchall())\n     \
-          \           # An image before 1.2.0 has no `sleeps`.\n                if getattr(section, \"sleeps\", False):\n\
-          \                    served |= {name: True for (name,) in database.execute(VISITED) if name in served}\n       \
-          \         if all(served.get(name, True) for name in settings.destinations) or time.monotonic() >= deadline:\n  \
-          \                  return served\n                time.sleep(0.5)\n    except psycopg.Error as error:\n        return\
-          \ type(error).__name__\n\n\ndef work():\n    \"\"\"Takes the next database until none is left.\"\"\"\n    for name,\
-          \ section in unseen:\n        found[name] = look(section)\n\n\ndef warnings(served):\n    \"\"\"Yields each finding\
-          \ in one database, with `{}` where the names of the databases belong.\"\"\"\n    relay = f\"{KUBECTL} exec deploy/{deployment}\
-          \ -- relay\"\n    if isinstance(served, str):\n        yield f\"the destinations could not be checked{{}} ({served}).\
-          \ Run: {relay} check\"\n        return\n    for name, has_replica in served.items():\n        # A replica that has\
-          \ such a destination may be an old one that is about to stop, so it does not count.\n        if name not in settings.destinations:\n\
+          \ = \"\"\"\nSELECT d.name,\n       EXISTS (SELECT\n                 FROM outbox.replica r\n                WHERE\
+          \ r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'\n                  AND d.name\
+          \ = ANY (r.destinations))\n  FROM outbox.destination d\n WHERE d.retired_at IS NULL\n ORDER BY d.name\n\"\"\"\n\
+          # A database that sleeps has no row in outbox.replica.\nVISITED = \"\"\"\nSELECT unnest(v.destinations) FROM outbox.visit\
+          \ v WHERE abs(extract(epoch FROM now() - v.seen_at)) < 2 * v.every_s + 30\n\"\"\"\nAT_ONCE = 8\n# How long after\
+          \ the wait the databases may take to answer.\nMARGIN_S = 30\nNAMED = 10\n\n\ndef look(section):\n    \"\"\"Returns\
+          \ for each registered destination whether a replica has it, or the name of the error.\"\"\"\n    try:\n        #\
+          \ The image of the first release has no `current_dsn`.\n        dsn = getattr(section, \"current_dsn\", section.dsn.text)()\n\
+          \        with connect(dsn, autocommit=True, prepare_threshold=None, connect_timeout=10) as database:\n         \
+          \   while True:\n                served = dict(database.execute(SERVED).fetchall())\n                # An image\
+          \ before 1.2.0 has no `sleeps`.\n                if getattr(section, \"sleeps\", False):\n                    served\
+          \ |= {name: True for (name,) in database.execute(VISITED) if name in served}\n                if all(served.get(name,\
+          \ True) for name in settings.destinations) or time.monotonic() >= deadline:\n                    return served\n\
+          \                time.sleep(0.5)\n    except psycopg.Error as error:\n        return type(error).__name__\n\n\n\
+          def work():\n    \"\"\"Takes the next database until none is left.\"\"\"\n    for name, section in unseen:\n   \
+          \     found[name] = look(section)\n\n\ndef warnings(served):\n    \"\"\"Yields each finding in one database, with\
+          \ `{}` where the names of the databases belong.\"\"\"\n    relay = f\"{KUBECTL} exec deploy/{deployment} -- relay\"\
+          \n    if isinstance(served, str):\n        yield f\"the destinations could not be checked{{}} ({served}). Run: {relay}\
+          \ check\"\n        return\n    for name, has_replica in served.items():\n        # A replica that has such a destination\
+          \ may be an old one that is about to stop, so it does not count.\n        if name not in settings.destinations:\n\
           \            yield (\n                f\"{name} is registered{{}}, but this revision does not have it. Unless another\
           \ release serves it, its \"\n                \"jobs wait. Add it to `destinations`, or stop routing to it when the\
           \ rollout has ended: \"\n                f\"{relay} sync --retire {name}\"\n            )\n        elif not has_replica:\n\

@@ -10,10 +10,9 @@ import pytest
 from tests.release.chart.helm import CHART
 from tests.support.ports import free_port
 
-# It stays live however long the test takes.
 REPLICA = """
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
-VALUES ('r1', '0', now(), now() + interval '1 h', %s)
+VALUES ('r1', '0', now(), now(), %s)
 """
 
 
@@ -64,6 +63,15 @@ def test_a_database_that_sleeps_is_served_while_it_is_visited(hook, database):
         assert hook(database, {"sleep_after_s": 60}) == ["every registered destination is served"]
         connection.execute("UPDATE outbox.visit SET seen_at = now() - interval '631 s'")
         assert "no running replica has it yet" in hook(database, {"sleep_after_s": 60})[0]
+
+
+def test_a_beat_and_a_visit_from_before_the_clock_was_set_back_do_not_count(hook, database):
+    prepare(database, registered=["billing"], served=["billing"])
+    with psycopg.connect(database, autocommit=True) as connection:
+        connection.execute("INSERT INTO outbox.visit VALUES (true, now(), 'r2', '0', 300, '{billing}', false)")
+        connection.execute("UPDATE outbox.visit SET seen_at = seen_at + interval '1 h'")
+        connection.execute("UPDATE outbox.replica SET seen_at = seen_at + interval '1 h'")
+    assert "no running replica has it yet" in hook(database, {"sleep_after_s": 60})[0]
 
 
 def test_a_database_without_the_tables_is_a_warning(hook, new_database):

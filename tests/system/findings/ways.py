@@ -13,6 +13,7 @@ from aiohttp import web
 
 from tests.integration.database.fleets import disagree
 from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, execute
+from tests.support.beats import beating
 from tests.support.connect_proxy import ConnectProxy
 from tests.support.databases import connected, dbname, run
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
@@ -327,6 +328,7 @@ async def second_fleet_has_another_url(it):
     await it.start()
     async with connected(it.dsn) as connection:
         await disagree(connection, "shop")
+    await it.stack.enter_async_context(beating(it.dsn))
     assert "stop those that do not belong here" in (yield)["remedy"]
     await it.sql("DELETE FROM outbox.replica WHERE name IN ('here', 'there')")
 

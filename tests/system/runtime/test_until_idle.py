@@ -384,6 +384,39 @@ async def finding_codes(installation: Installation) -> list[str]:
     return [each["code"] for each in json.loads((await installation.command("status", "--json")).output)["findings"]]
 
 
+async def test_a_run_fails_if_its_only_claim_has_met_a_lock(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    await installation.command("sync")
+    await connection.execute(INSERT, ("shop", 0, 1))
+    async with connection.transaction():
+        await connection.execute("LOCK outbox.job IN EXCLUSIVE MODE")
+        for limit in ("2s", "8s"):
+            done = await installation.command("run", "--until-idle", "--time-limit", limit)
+            if "the loop claim" in done.error:
+                break
+    assert (done.code, "the loop claim could not do its work" in done.error) == (3, True), done.error
+
+
+async def test_one_failed_attempt_that_waits_for_the_next_run_is_no_finding_but_a_second_is(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    receiver.answer = status(503)
+    shop = {"url": receiver.url(), "retry": {"base_s": 35, "cap_s": 35}}
+    installation.configure({"shop": shop}, database={"visit_s": "1h"})
+    await installation.command("sync")
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await run(installation)
+    assert await finding_codes(installation) == []
+    await connection.execute(WAITED, ("50 min",))
+    await connection.execute("UPDATE outbox.attempt SET failed_at = failed_at - interval '50 min'")
+    await connection.execute("UPDATE outbox.destination SET failing_since = failing_since - interval '50 min'")
+    assert await finding_codes(installation) == []
+    await run(installation)
+    assert await finding_codes(installation) == ["destination_failing"]
+
+
 async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do_not_count(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
@@ -393,13 +426,14 @@ async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do
     await connection.execute("UPDATE outbox.visit SET seen_at = seen_at + interval '1 h'")
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, joined_at, seen_at, destinations)"
-        " VALUES ('killed', '1.6.0', now(), now(), now() + interval '1 h', '{shop}')"
+        " VALUES ('killed', '1.6.0', now(), now(), now() + interval '1 h', '{shop}'),"
+        "        ('ended run', '1.6.0', now(), NULL, now() + interval '1 h', '{}')"
     )
     assert await finding_codes(installation) == ["no_replica"]
     await connection.execute(INSERT, ("shop", 0, 1))
     await run(installation)
     assert await finding_codes(installation) == []
-    assert await rows(connection, "SELECT name FROM outbox.replica WHERE name = 'killed'") == []
+    assert await rows(connection, "SELECT name FROM outbox.replica WHERE version = '1.6.0'") == []
 
 
 async def test_the_first_run_with_on_dead_skip_frees_a_blocked_entity(
@@ -429,8 +463,9 @@ async def test_a_punctual_run_at_work_has_no_overdue_jobs(
     assert await finding_codes(installation) == ["jobs_overdue"]
 
 
+@pytest.mark.parametrize("until_s", [0, 2**33], ids=["in the past", "before the clock was set back"])
 async def test_two_schedules_with_different_destinations_serve_both_until_one_stops(
-    installation: Installation, connection: Connection, receiver: Receiver
+    installation: Installation, connection: Connection, receiver: Receiver, until_s: int
 ) -> None:
     hook = {"url": receiver.url(), "rate_per_s": 0.001}
     for name, every in (("hourly", "1h"), ("often", "1m")):
@@ -448,7 +483,8 @@ async def test_two_schedules_with_different_destinations_serve_both_until_one_st
     assert await finding_codes(installation) == []
 
     await connection.execute(
-        "UPDATE outbox.visit SET findings = (SELECT jsonb_object_agg(key, value || '{\"until\": 0}')"
-        " FROM jsonb_each(findings))"
+        "UPDATE outbox.visit SET findings = (SELECT jsonb_object_agg(key, value || jsonb_build_object('until', %s))"
+        " FROM jsonb_each(findings))",
+        [until_s],
     )
     assert await finding_codes(installation) == ["destination_unserved"]

@@ -57,7 +57,7 @@ async def untidy_beside(site, destination):
     """Leaves a job that no sample has counted, and the row of a live replica that has this destination."""
     await site.insert(SINGLE, after_s=3_600)
     other = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
-               VALUES ('other', '1', now(), now() + interval '1 hour', %s)"""
+               VALUES ('other', '1', now(), now(), %s)"""
     await run(site.dsns[SINGLE], other, [destination])
 
 

@@ -6,4 +6,6 @@
 SELECT pg_catalog.pg_postmaster_start_time() AS started_at,
        current_setting('max_connections')::integer - current_setting('superuser_reserved_connections')::integer
            - coalesce(current_setting('reserved_connections', true)::integer, 0) AS allowed,
-       (SELECT count(*) FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s') AS replicas
+       (SELECT count(*)
+          FROM outbox.replica r
+         WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s') AS replicas

@@ -11,7 +11,6 @@ SELECT d.name, d.topics, d.generation, greatest(d.registered_at, d.retired_at) A
 SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL
   FROM (SELECT unnest(r.destinations) AS name
           FROM outbox.replica r
-         WHERE r.seen_at > now() - interval '15 s'
-           AND (r.seen_at < statement_timestamp() + interval '15 s' OR r.joined_at IS NULL)
+         WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
         EXCEPT
         SELECT d.name FROM outbox.destination d) n

@@ -6,8 +6,7 @@
 WITH live AS MATERIALIZED (
     SELECT r.name, r.state -> '(replica)' -> 'findings' AS findings
       FROM outbox.replica r
-     WHERE r.seen_at > now() - interval '15 s'
-       AND (r.seen_at < statement_timestamp() + interval '15 s' OR r.joined_at IS NULL)
+     WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
 )
 SELECT l.name AS replica, l.findings FROM live l WHERE l.findings IS NOT NULL
  UNION ALL

@@ -8,6 +8,10 @@
 -- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
 -- 15 s after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they began.
 --
+-- After the clock was set back, the beats of the others lie in the future. They still count here, or the shares of a
+-- limit could exceed it. They are dated to now, so that a killed replica ends after 15 s for every reader, including
+-- outbox.longest_wait_s() and earlier releases.
+--
 -- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
 -- see relay/database/store/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
 --
@@ -16,7 +20,7 @@
 -- work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. They are read here, so that
 -- an idle replica needs no statement for them.
 --
--- locks   this replica's row, which no other session locks; destinations, SKIP LOCKED.
+-- locks   this replica's row; destinations, SKIP LOCKED; at the end, the rows of replicas in the future, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey; replay_running; expiry_pkey and job_due from their ends, where no deleted
 --         rows lie. The update changes no index (HOT).
 -- order   name.
@@ -27,6 +31,14 @@ WITH beat AS (
            fingerprint = %(fingerprint)s, fingerprints = coalesce(%(fingerprints)s, r.fingerprints)
      WHERE r.name = %(name)s AND r.seen_at > now() - interval '15 s'
     RETURNING r.name, r.joined_at, r.fingerprint
+),
+redated AS (
+    UPDATE outbox.replica r
+       SET seen_at = now()
+     WHERE r.name = ANY (ARRAY(SELECT k.name
+                                 FROM outbox.replica k
+                                WHERE k.seen_at > statement_timestamp() + interval '15 s' AND k.name <> %(name)s
+                                  FOR UPDATE SKIP LOCKED))
 ),
 ended AS (
     UPDATE outbox.destination d
@@ -55,7 +67,8 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
          WHERE s.value ->> 'breaker' = 'held' AND r.name <> b.name
            AND NOT EXISTS (SELECT
                              FROM outbox.destination d
-                            WHERE d.name = s.key AND d.resumed_at > now() - interval '15 s')) AS held,
+                            WHERE d.name = s.key
+                              AND d.resumed_at BETWEEN now() - interval '15 s' AND clock_timestamp())) AS held,
        (SELECT jsonb_object_agg(s.key, s.value -> 'since')
           FROM jsonb_each(r.state) s
          WHERE s.value -> 'since' IS NOT NULL AND r.name <> b.name) AS held_since,

@@ -9,8 +9,7 @@ SELECT f.key AS destination,
   FROM outbox.replica r
  CROSS JOIN LATERAL jsonb_each(r.fingerprints) f
  CROSS JOIN LATERAL (SELECT extract(epoch FROM now())::float8 - (f.value ->> 'since')::float8 AS age_s) a
- WHERE r.seen_at > now() - interval '15 s'
-   AND (r.seen_at < statement_timestamp() + interval '15 s' OR r.joined_at IS NULL)
+ WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
    AND a.age_s >= %(for_s)s::float8
  GROUP BY f.key
 HAVING count(DISTINCT f.value - 'since') > 1

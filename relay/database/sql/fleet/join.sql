@@ -11,8 +11,7 @@
 -- index   replica_pkey; migration_pkey.
 WITH expired AS (
     DELETE FROM outbox.replica r
-     WHERE (r.seen_at < now() - interval '1 minute'
-            OR r.seen_at > statement_timestamp() + interval '1 minute' AND r.joined_at IS NOT NULL)
+     WHERE r.seen_at NOT BETWEEN now() - interval '1 minute' AND statement_timestamp() + interval '1 minute'
        AND r.name <> %(name)s
        AND NOT EXISTS (SELECT
                          FROM jsonb_each(r.state) s

@@ -13,6 +13,7 @@ SELECT v.seen_at, greatest(0, extract(epoch FROM now() - v.seen_at))::float8 AS 
          WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = b.key AND d.resumed_at > v.seen_at)) AS breakers,
        (SELECT coalesce(jsonb_agg(f.value), '[]')
           FROM jsonb_each(v.findings) f
-         WHERE f.value ? 'every_s' AND (f.value ->> 'until')::float8 > extract(epoch FROM now())) AS others
+         WHERE (f.value ->> 'until')::float8 - extract(epoch FROM now())
+               BETWEEN 0 AND 2 * (2 * (f.value ->> 'every_s')::float8 + 30)) AS others
   FROM outbox.visit v
  WHERE abs(extract(epoch FROM now() - v.seen_at)) < 2 * v.every_s + 30

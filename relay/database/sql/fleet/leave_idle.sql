@@ -5,4 +5,6 @@
 --
 -- locks   none that lasts.
 SELECT setval('outbox.idle', 0)
- WHERE NOT EXISTS (SELECT FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s')
+ WHERE NOT EXISTS (SELECT
+                     FROM outbox.replica r
+                    WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s')

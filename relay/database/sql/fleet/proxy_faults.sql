@@ -5,6 +5,6 @@
 -- order   name.
 SELECT r.state -> 'ep.*' ->> 'proxy' AS why
   FROM outbox.replica r
- WHERE r.seen_at > now() - interval '15 s'
-   AND (r.seen_at < statement_timestamp() + interval '15 s' OR r.joined_at IS NULL) AND r.state -> 'ep.*' ? 'proxy'
+ WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+   AND r.state -> 'ep.*' ? 'proxy'
  ORDER BY r.name

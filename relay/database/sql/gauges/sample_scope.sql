@@ -3,5 +3,7 @@
 -- locks   none.
 -- index   destination_pkey; replica_pkey.
 SELECT (SELECT count(*) FROM outbox.destination)::integer AS registered,
-       EXISTS (SELECT FROM outbox.replica r WHERE r.seen_at > now() - interval '15 s' AND r.fingerprints <> '{}')
-           AS compared
+       EXISTS (SELECT
+                 FROM outbox.replica r
+                WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+                  AND r.fingerprints <> '{}') AS compared

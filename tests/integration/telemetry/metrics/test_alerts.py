@@ -24,6 +24,7 @@ from relay.telemetry.prometheus import name_of
 from tests.conftest import Connection
 from tests.integration.database.fleets import disagree
 from tests.integration.telemetry.metrics.scrape import Scrape, Web
+from tests.support import aged
 from tests.support.pages import ROOT, inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.replica import Installation
@@ -296,7 +297,13 @@ def troubled(request: pytest.FixtureRequest, recorded: list[Course]) -> Course:
 
 @pytest.fixture
 async def trouble(
-    replica: None, installation: Installation, web: Web, receiver: Receiver, connection: Connection, database: str
+    replica: None,
+    _beats: None,
+    installation: Installation,
+    web: Web,
+    receiver: Receiver,
+    connection: Connection,
+    database: str,
 ) -> Course:
     """What a replica shows with every trouble at once."""
     assert replica is None
@@ -320,12 +327,14 @@ async def trouble(
     async with await type(connection).connect(database) as idle:
         await idle.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await idle.execute("SELECT 1 FROM outbox.job")
+        await aged.execute(database, *aged.DELETED_ROWS)
         first = await web.scraped(
             lambda s: (
                 "relay_backlog_due" in s.names  # the sampled gauges are missing until the first sample
                 and max(s.value("relay_breaker_state", destination="broken", reason=r) for r in ("open", "half_open"))
                 and s.value("relay_lanes_blocked", destination="refusing", reason="dead") == 1
                 and s.value("relay_vacuum_held_seconds") > 0
+                and s.value("relay_table_dead_rows") > 50_000
                 and s.value("relay_backlog_age_seconds", destination="slow") > 0
                 and s.value("relay_slots_used", destination="slow") == 1
                 and s.value("relay_destination_failing", destination="broken") == 1
@@ -354,14 +363,17 @@ async def trouble(
 
 
 @pytest.mark.parametrize(
-    ("dead_rows", "held_s", "fires"), [(40_000, 60, False), (60_000, 60, True), (10, 1000, True), (60_000, 1000, True)]
+    ("dead_rows", "held_s", "transactions", "fires"),
+    [(40_000, 60, 9, False), (60_000, 60, 9, True), (2, 7200, 5e6, False), (60_000, 1000, 9, True), (2, 0, 2e9, True)],
 )
 async def test_the_alert_names_who_holds_back_vacuum(
-    tmp_path: Path, dead_rows: int, held_s: int, *, fires: bool
+    tmp_path: Path, dead_rows: int, held_s: int, transactions: float, *, fires: bool
 ) -> None:
     series = [
         _series("relay_vacuum_holder", {**RELAY, "holder": "slot old"}, f"{dead_rows}x{MINUTES}"),
         _series("relay_vacuum_held_seconds", RELAY, f"{held_s}x{MINUTES}"),
+        _series("relay_vacuum_horizon", RELAY, f"{transactions:.0f}x{MINUTES}"),
+        _series("relay_table_dead_rows", RELAY, f"{dead_rows}x{MINUTES}"),
     ]
     expected = {alerting("RelayVacuumHeldBack", by="holder"): ['{holder="slot old"}'] if fires else []}
     assert await finds(tmp_path, series, expected) == ""

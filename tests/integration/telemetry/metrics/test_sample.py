@@ -72,6 +72,15 @@ SELECT 1
 """
 
 
+async def test_a_sample_from_before_the_clock_was_set_back_is_replaced(
+    connection: Connection, connections: list[Database]
+) -> None:
+    await taken(connections[0])
+    await connection.execute("UPDATE outbox.sample SET taken_at = taken_at + interval '1 h'")
+    await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('nobody.listens', '{}')")
+    assert (await taken(connections[0]))["relay.jobs.unrouted", "", ""] == 1
+
+
 async def test_the_backlog_is_counted_for_each_destination(connection: Connection, connections: list[Database]) -> None:
     await insert(
         connection,

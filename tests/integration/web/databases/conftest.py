@@ -12,6 +12,7 @@ from tests.conftest import EMPTY
 from tests.integration.tenants.policy import POLICY
 from tests.integration.web.dashboard import Site, site_of
 from tests.integration.web.seed import seed
+from tests.support.beats import beating
 from tests.support.databases import connected
 from tests.support.postgres import Postgres
 
@@ -26,7 +27,7 @@ async def pair(postgres: Postgres, template: str) -> dict[str, str]:
 
 
 @pytest.fixture
-async def twins(pair: dict[str, str]) -> dict[str, str]:
+async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
     """The DSNs of north and south. Their rows differ only in texts such as `only-in-north`."""
     for name, dsn in pair.items():
         async with connected(dsn) as connection, Database(dsn, name="test", pool_size=1) as pool:
@@ -39,7 +40,8 @@ async def twins(pair: dict[str, str]) -> dict[str, str]:
                 "UPDATE outbox.destination SET paused_why = %s WHERE paused_at IS NOT NULL",
             ):
                 await connection.execute(statement.encode(), (f"only-in-{name}",))
-    return pair
+    async with beating(*pair.values()):
+        yield pair
 
 
 @pytest.fixture

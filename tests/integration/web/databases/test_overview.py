@@ -20,7 +20,7 @@ from tests.support.table import rows, until
 _REGISTER = """
 WITH registered AS (INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}'))
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
-VALUES ('relay-0', '1', now(), now() + interval '1 d', '{billing,search}', '{}')
+VALUES ('relay-0', '1', now(), now(), '{billing,search}', '{}')
 """
 _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
 
