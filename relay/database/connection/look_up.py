@@ -23,7 +23,7 @@ async def addresses_of(name: str) -> list[str]:
         except RuntimeError as error:
             del _RUNNING[name]
             raise OSError(str(error)) from None
-    return list(await asyncio.wrap_future(found))
+    return await asyncio.wrap_future(found)
 
 
 def _look_up(name: str, found: Future[list[str]]) -> None:
