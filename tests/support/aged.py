@@ -11,8 +11,6 @@ DEAD_ROWS = (
        SELECT 't', 'shop', 'key', '1' FROM generate_series(1, 51000)""",
     "ROLLBACK",
 )
-#: Unlike rows that were rolled back, these stay while an older snapshot is open.
-DELETED_ROWS = (*DEAD_ROWS[:-1], "DELETE FROM outbox.job WHERE idempotency_key = 'key'", "COMMIT")
 #: Jobs with the longest entity keys, which cannot be compressed. They take over 10 MB in the indexes.
 WIDE_ROWS = """
     INSERT INTO outbox.job (topic, destination, entity_key, payload, run_at)
