@@ -13,6 +13,9 @@ from tests.release.chart.test_configuration import CONTENT
 from tests.release.chart.test_sleep import TOKEN, WITH_PORTAL
 from tests.release.upgrade.checkout import installed
 
+# The first use of a release installs it.
+pytestmark = pytest.mark.timeout(600)
+
 
 def python_of(commit: str, environment: dict[str, str], *arguments: str) -> str:
     """Returns what the Python of a release prints."""
