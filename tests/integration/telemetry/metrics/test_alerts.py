@@ -290,13 +290,22 @@ def recorded() -> list[Course]:
 def troubled(request: pytest.FixtureRequest, recorded: list[Course]) -> Course:
     """The course of `trouble`, which is caused only for the first test that asks for it."""
     if not recorded:
-        recorded.append(request.getfixturevalue("trouble"))
+        recorded.append(found := request.getfixturevalue("trouble"))
+        # Real ones would take longer to make than all other troubles.
+        [dead_rows] = [key for key in found.second.series if key[0] == "relay_table_dead_rows"]
+        found.first.series[dead_rows] = found.second.series[dead_rows] = 60_000
     return recorded[0]
 
 
 @pytest.fixture
 async def trouble(
-    replica: None, installation: Installation, web: Web, receiver: Receiver, connection: Connection, database: str
+    replica: None,
+    _beats: None,
+    installation: Installation,
+    web: Web,
+    receiver: Receiver,
+    connection: Connection,
+    database: str,
 ) -> Course:
     """What a replica shows with every trouble at once."""
     assert replica is None
@@ -354,14 +363,17 @@ async def trouble(
 
 
 @pytest.mark.parametrize(
-    ("dead_rows", "held_s", "fires"), [(40_000, 60, False), (60_000, 60, True), (10, 1000, True), (60_000, 1000, True)]
+    ("dead_rows", "held_s", "transactions", "fires"),
+    [(40_000, 60, 9, False), (60_000, 60, 9, True), (2, 7200, 5e6, False), (60_000, 1000, 9, True), (2, 0, 2e9, True)],
 )
 async def test_the_alert_names_who_holds_back_vacuum(
-    tmp_path: Path, dead_rows: int, held_s: int, *, fires: bool
+    tmp_path: Path, dead_rows: int, held_s: int, transactions: float, *, fires: bool
 ) -> None:
     series = [
         _series("relay_vacuum_holder", {**RELAY, "holder": "slot old"}, f"{dead_rows}x{MINUTES}"),
         _series("relay_vacuum_held_seconds", RELAY, f"{held_s}x{MINUTES}"),
+        _series("relay_vacuum_horizon", RELAY, f"{transactions:.0f}x{MINUTES}"),
+        _series("relay_table_dead_rows", RELAY, f"{dead_rows}x{MINUTES}"),
     ]
     expected = {alerting("RelayVacuumHeldBack", by="holder"): ['{holder="slot old"}'] if fires else []}
     assert await finds(tmp_path, series, expected) == ""
