@@ -15,6 +15,8 @@ from relay.rules.diagnosis.backlog import BUSY_FROM, Counted, Held, Point, basel
 
 #: Where a count stops: twice the largest backlog that it is meant for, which leaves room for dead letters.
 MOST = 10_000_000
+#: After so many jobs, a count no longer groups pending ones by their lane, so that it ends within the timeout.
+IN_LANES = 500_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
 # From one count to the next, this many times its duration passes. So counting takes 2 % of the time.
@@ -79,7 +81,7 @@ async def take(transaction: Transaction, last: Count | None, *, most: int, timeo
     """Counts at most `most` jobs, and compares them with the `last` count. It changes the transaction's settings."""
     [settings] = await transaction.fetch("backlog_settings", {"timeout": timeout_s and f"{round(1000 * timeout_s)}ms"})
     began_s = time.monotonic()
-    rows = await transaction.fetch("backlog_count", {"most": most, "busy_from": BUSY_FROM})
+    rows = await transaction.fetch("backlog_count", {"most": most, "in_lanes": IN_LANES, "busy_from": BUSY_FROM})
     # A busy replica reads the reply late. That wait costs the database nothing, so it must not make counts rarer.
     took_s = max((row.took_s for row in rows), default=time.monotonic() - began_s)
     now_s = settings.now.timestamp()

@@ -103,6 +103,18 @@ async def test_a_job_that_arrives_just_before_a_count_is_not_taken_for_scheduled
     assert (billing.due, billing.scheduled) == (1, 0)
 
 
+async def test_a_huge_backlog_keeps_its_size_and_the_lanes_of_its_blocked_jobs(pool, connection, monkeypatch):
+    monkeypatch.setattr(backlog, "IN_LANES", 5)
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload)"
+        " SELECT 'billing', 't', (n > 50)::text, '{}' FROM generate_series(1, 70) n"
+    )
+    await connection.execute("UPDATE outbox.job SET status = 'blocked' WHERE id > 51")
+    async with pool.transaction() as transaction:
+        billing = (await backlog.take(transaction, None, most=100)).of("billing")
+    assert (billing.due, billing.blocked, billing.sendable, billing.longest) == (51, 19, 70, 19)
+
+
 async def test_replicas_that_start_together_count_once(pool: Database, connection: Connection) -> None:
     await asyncio.gather(*(current_count(pool, every_s=3_600.0) for _ in range(4)))
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]

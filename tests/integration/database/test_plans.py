@@ -407,7 +407,7 @@ SELECTED: Parameters = {
     "by_id": False,
 }
 COUNTS: dict[str, Parameters] = {
-    "backlog_count": {"most": 10**7, "busy_from": 100},
+    "backlog_count": {"most": 10**7, "in_lanes": 10**5, "busy_from": 100},
     "count_selected": SELECTED,
     "count_selected, with a limit": {**SELECTED, "limit": 100_000},
     "count_selected, retries": {**SELECTED, "kind": "retrying"},

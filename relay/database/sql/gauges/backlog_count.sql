@@ -9,7 +9,10 @@
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
 -- while its lane's first one is scheduled for later.
 --
--- A job that was made due after this transaction began has a `run_at` after now(), so the clock decides what is due.
+-- A job that was made due after this transaction began has a `run_at` after now(), so the statement's time decides
+-- what is due.
+--
+-- A lane costs twice as much as a job. So after the first `in_lanes` jobs, pending ones count as jobs without a lane.
 --
 -- `late_id` is the last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are
 -- at least half as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each.
@@ -47,9 +50,11 @@ WITH lane AS (
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,
            min(ARRAY[date_part('epoch', j.locked_until)::bigint, j.id]) FILTER (WHERE j.locked_until < now()) AS lease
       FROM (SELECT k.id, k.attempts, k.finished_at, k.locked_until, coalesce(k.destination, '') COLLATE "C" AS destination,
-                   CASE WHEN k.holds_lane AND k.destination IS NOT NULL THEN k.entity_key END COLLATE "C" AS entity_key,
+                   CASE WHEN k.holds_lane AND k.destination IS NOT NULL
+                             AND (k.status <> 'pending' OR row_number() OVER () <= %(in_lanes)s)
+                        THEN k.entity_key END COLLATE "C" AS entity_key,
                    CASE WHEN k.status <> 'pending' THEN k.status
-                        WHEN k.run_at <= (SELECT clock_timestamp()) THEN 'due'
+                        WHEN k.run_at <= statement_timestamp() THEN 'due'
                         WHEN k.attempts > 0 THEN 'backoff'
                         ELSE 'scheduled' END COLLATE "C" AS state,
                    coalesce(k.scheduled_at, k.created_at) AS since,
