@@ -5,7 +5,6 @@ WORKERS ?= 4
 JOBS ?=
 COUNT ?= 2000
 CASES ?= 6000
-MINUTES ?= 10
 ARGS ?=
 POOLERS ?= listen poll
 BIN := .venv/bin
@@ -242,8 +241,9 @@ capture: $(READY) ## check a receiver's copy of captured tables under random wri
 	@$(BIN)/python -m tests.stress.capture $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(SEED),--seed $(SEED)) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(MAJORS),--majors $(MAJORS))
 
-soak: $(READY) ## run MINUTES=10 of load with restarts, and check that nothing is lost and no resource grows; SEED= JSON=1
-	@$(BIN)/python -m tests.stress.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
+soak: $(READY) ## run a day in production in MINUTES=90, and check promises, findings, alerts and growth (Debian: see .ci/with); QUICK=1 ONLY='outage backlog' SEED= JSON=1
+	@exec $(BIN)/python -m tests.stress.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick) \
+		$(if $(ONLY),--only $(ONLY)) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 # The tests of the database hear no NOTIFY through a pooler, so `poll` would only repeat them.
 pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=

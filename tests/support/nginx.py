@@ -4,13 +4,14 @@ import asyncio
 import contextlib
 import shutil
 
+from relay.local.sandbox import Sandbox, last_lines
 from tests.support.ports import free_port
 
 _NGINX = """
 daemon off;
 master_process off;
 pid nginx.pid;
-events {{}}
+events {{ worker_connections 1024; }}
 http {{
     access_log off;
     client_body_temp_path body;
@@ -20,7 +21,7 @@ http {{
     scgi_temp_path scgi;
     {http}
     server {{
-        listen 127.0.0.1:{port};
+        listen 127.0.0.1:{port}{tls};
         location /relay/ {{ {location} }}
     }}
 }}
@@ -28,19 +29,19 @@ http {{
 
 
 @contextlib.asynccontextmanager
-async def nginx(folder, location, http=""):
-    """Runs nginx with these directives for /relay/ and for its block `http`, and yields its origin."""
+async def nginx(folder, location, http="", certificate=None):
+    """Runs nginx with these directives for /relay/ and for its block `http`, and yields its origin.
+
+    `certificate` is a file that also has the key. With it, nginx serves HTTPS.
+    """
     port = free_port()
-    (folder / "nginx.conf").write_text(_NGINX.format(port=port, location=location, http=http))
-    process = await asyncio.create_subprocess_exec(
-        shutil.which("nginx") or "/usr/sbin/nginx", "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"
-    )
-    try:
+    tls = f" ssl; ssl_certificate {certificate}; ssl_certificate_key {certificate}" if certificate else ""
+    (folder / "nginx.conf").write_text(_NGINX.format(port=port, tls=tls, location=location, http=http))
+    argv = [shutil.which("nginx") or "/usr/sbin/nginx", "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
+    with Sandbox() as sandbox:
+        process = sandbox.start(argv, log=folder / "nginx.log")
         # nginx writes this file once it listens.
         while not (folder / "nginx.pid").exists():
-            assert process.returncode is None
+            assert process.poll() is None, last_lines(folder / "nginx.log")
             await asyncio.sleep(0.01)
-        yield f"http://127.0.0.1:{port}"
-    finally:
-        process.kill()
-        await process.wait()
+        yield f"{'https' if certificate else 'http'}://127.0.0.1:{port}"

@@ -3,11 +3,10 @@
 import asyncio
 import contextlib
 import random
-import shutil
-import socket
 
 from aiohttp import web
 
+from tests.support.gunicorn import four_workers
 from tests.support.nginx import nginx
 from tests.support.receiver import Receiver
 
@@ -63,13 +62,5 @@ def limit_req(folder, *, retry_after=False):
 async def gunicorn(folder):
     """Four workers take a second for each request. The others wait in the socket's queue."""
     (folder / "slow.py").write_text(_APPLICATION)
-    with socket.create_server(("127.0.0.1", 0), backlog=2048) as listener:
-        options = ("--workers=4", f"--bind=fd://{listener.fileno()}", f"--chdir={folder}", "--log-level=critical")
-        process = await asyncio.create_subprocess_exec(
-            shutil.which("gunicorn"), *options, "--graceful-timeout=1", "slow", pass_fds=[listener.fileno()]
-        )
-        try:
-            yield f"http://127.0.0.1:{listener.getsockname()[1]}/"
-        finally:
-            process.terminate()
-            await process.wait()
+    async with four_workers(folder, "slow") as port:
+        yield f"http://127.0.0.1:{port}/"

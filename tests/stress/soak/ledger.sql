@@ -1,16 +1,34 @@
--- What was committed, in a table that retention does not touch: written by the inserting transaction, gone with it.
-CREATE SCHEMA chaos;
+-- The application's tables. The ledger has what was committed: the inserting transaction writes it, and retention does
+-- not touch it.
+CREATE SCHEMA shop;
 
-CREATE TABLE chaos.entity (key text PRIMARY KEY);
+CREATE TABLE shop.entity (key text PRIMARY KEY, version integer NOT NULL DEFAULT 1);
 
-CREATE TABLE chaos.ledger (job_id bigint PRIMARY KEY);
+CREATE TABLE shop.ledger (
+    job_id      bigint PRIMARY KEY,
+    receiver    text,
+    topic       text,
+    entity_key  text,
+    key         text,
+    digest      text,
+    traceparent text,
+    inserted_s  float8
+);
 
-CREATE FUNCTION chaos.note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+CREATE FUNCTION shop.note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
-    INSERT INTO chaos.ledger VALUES (NEW.id);
+    INSERT INTO shop.ledger
+    VALUES (NEW.id, CASE WHEN NEW.destination LIKE 'ep.%' THEN NEW.tenant ELSE NEW.destination END, NEW.topic,
+            NEW.entity_key, NEW.idempotency_key, md5(NEW.payload::text), coalesce(NEW.traceparent, ''),
+            extract(epoch FROM clock_timestamp()));
     RETURN NULL;
 END
 $$;
 
 CREATE TRIGGER zz_note AFTER INSERT ON outbox.job
-    FOR EACH ROW EXECUTE FUNCTION chaos.note();
+    FOR EACH ROW EXECUTE FUNCTION shop.note();
+
+CREATE ROLE shop LOGIN IN ROLE outbox_producer;
+CREATE ROLE relay LOGIN IN ROLE outbox_relay;
+GRANT USAGE ON SCHEMA shop TO shop;
+GRANT SELECT, INSERT, UPDATE ON shop.entity TO shop;

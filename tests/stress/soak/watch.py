@@ -1,58 +1,78 @@
-"""The receiver of a long run: judges each request as it comes, and forgets it."""
+"""Looks at the installation every few seconds, as its operators' monitoring would."""
 
-from collections import defaultdict
+import asyncio
+import contextlib
+import time
 
-from tests.stress.chaos.producers import LOCKED
-from tests.stress.chaos.receiver import Arrival, Receiver
+import aiohttp
+import psycopg
 
-_ACCEPTED = 204
+from tests.integration.telemetry.traces.collector import Span
+from tests.stress.soak import gauges
+from tests.stress.soak.day import COMMIT_FAILED, STATUS_UNREAD
+from tests.stress.soak.gauges import Gauges
+from tests.stress.soak.signs import Look
+from tests.stress.soak.site import Site
+from tests.stress.soak.timeline import Timeline
+from tests.support.databases import connected
 
-
-class Watch(Receiver):
-    """Counts what arrived, out of order, at the same time as another job of its lane, or again after it was accepted.
-
-    `slow` are accepted answers so late that the sender may have given up: they may be followed by the job again.
-    """
-
-    def __init__(self, seed: int, deadline_s: float) -> None:
-        super().__init__(seed, hang_s=1.5 * deadline_s)
-        self.requests = 0
-        self.duplicates = 0
-        self.inversions = 0
-        self.overlaps = 0
-        self.slow = 0
-        self._slow_s = deadline_s / 2
-        # One byte a job: a set of an hour's ids would be most of this process.
-        self._accepted = bytearray()
-        self._latest: dict[tuple[str, str], int] = defaultdict(int)
-
-    def accepted(self, sequence: int) -> bool:
-        """Whether this job was answered with success."""
-        return sequence < len(self._accepted) and bool(self._accepted[sequence])
-
-    def began(self, arrival: Arrival) -> None:
-        """Judges the order in which requests begin."""
-        self.requests += 1
-        self.duplicates += self.accepted(arrival.sequence)
-        if lane := _lane(arrival):
-            self.inversions += arrival.sequence < self._latest[lane]
-            self._latest[lane] = max(self._latest[lane], arrival.sequence)
-
-    def ended(self, arrival: Arrival) -> None:
-        """Judges what began while this request was being answered."""
-        if arrival.status != _ACCEPTED:
-            return
-        if arrival.sequence >= len(self._accepted):
-            self._accepted.extend(bytes(arrival.sequence + 65_536 - len(self._accepted)))
-        self._accepted[arrival.sequence] = 1
-        self._seen.pop((arrival.destination, arrival.sequence), None)
-        self.slow += (arrival.ended_s or 0.0) - arrival.began_s > self._slow_s
-        if lane := _lane(arrival):
-            self.overlaps += arrival.sequence < self._latest[lane]
+_EVERY_S = 3.0
 
 
-def _lane(arrival: Arrival) -> tuple[str, str] | None:
-    """The lane whose order is promised: its producers lock the entity, and nobody sent this job out of turn."""
-    if arrival.entity_key not in LOCKED or arrival.redrive:
-        return None
-    return arrival.destination, arrival.entity_key
+class Watch:
+    """Collects the signs, the readings of the gauges, and the spans of attempts."""
+
+    def __init__(self, site: Site, timeline: Timeline) -> None:
+        self.looks: list[Look] = []
+        self.readings: list[tuple[float, Gauges]] = []
+        self.spans: list[Span] = []
+        self._site, self._timeline = site, timeline
+        self._failures = 0
+
+    async def run(self) -> None:
+        """Runs until it is cancelled."""
+        while True:
+            await asyncio.sleep(_EVERY_S)
+            await self._look()
+            await self._read_gauges()
+            self.take_spans()
+
+    def take_spans(self) -> None:
+        """Empties the collector, since the spans of all claims and settles would fill the memory."""
+        collector = self._site.collector
+        self.spans += [each for each in collector.spans if each.name.startswith("deliver ")]
+        collector.spans.clear()
+        collector.headers.clear()
+
+    async def _look(self) -> None:
+        began_s, signs = time.time(), await self._signs()
+        before = self.looks[-1].signs if self.looks else frozenset()
+        for sign in sorted(before - signs.keys()):
+            self._timeline.say(sign, "-")
+        for sign in sorted(signs.keys() - before):
+            self._timeline.say(f"{sign}: {signs[sign]}", "+")
+        # The middle, so that a look during which a phase begins belongs to the phase that it has mostly seen.
+        self.looks.append(Look((began_s + time.time()) / 2, frozenset(signs)))
+
+    async def _signs(self) -> dict[str, str]:
+        site = self._site
+        try:
+            signs = await site.replicas.findings()
+        except (aiohttp.ClientError, TimeoutError) as error:
+            signs = {STATUS_UNREAD: f"{type(error).__name__} {error}"}
+        try:
+            signs |= await site.prometheus.signs() if site.prometheus else {}
+        except (aiohttp.ClientError, TimeoutError) as error:
+            signs["alerts unread"] = f"{type(error).__name__} {error}"
+        if failed := site.application.failures - self._failures:
+            signs[COMMIT_FAILED] = f"{failed} transactions of the application"
+            self._failures += failed
+        ended = (each for each in site.replicas.serving if each.process.poll() is not None)
+        return signs | {f"{each.name} ended": f"by itself, with {each.process.returncode}" for each in ended}
+
+    async def _read_gauges(self) -> None:
+        # A server that is switched over, or a replica that has just ended, leaves a gap.
+        with contextlib.suppress(psycopg.OperationalError, OSError):
+            async with connected(self._site.dsn) as connection:
+                pids = {each.name: each.process.pid for each in self._site.replicas.serving}
+                self.readings.append((time.time(), await gauges.read(connection, pids)))

@@ -1,0 +1,115 @@
+"""What happens in the phases. Operators do what the runbook says, with the real commands."""
+
+import asyncio
+import subprocess
+import time
+
+from tests.stress.soak.day import BAD_TOPIC, BILLING, SEARCH, Phase
+from tests.stress.soak.replicas import REPLICAS
+from tests.stress.soak.site import Site
+from tests.stress.soak.timeline import Timeline
+from tests.support.databases import run
+
+# Four workers take 200 jobs a second at most, so the import needs a third of its phase or more.
+_PRODUCTS_PER_S = 60
+_PATIENCE_S = 300
+_IMPORT = """
+INSERT INTO outbox.job (topic, entity_key, payload, traceparent)
+SELECT 'product.imported', 'product-' || n, json_build_object('number', n, 'name', repeat('p', 300)),
+       '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00'
+  FROM generate_series(1, %s) AS n
+"""
+_WITH_ONE_ATTEMPT = """
+INSERT INTO outbox.job (topic, entity_key, payload, max_attempts)
+SELECT %s, 'reminder-' || n, json_build_object('number', n), 1 FROM generate_series(1, 3) AS n
+"""
+_DEAD = "SELECT count(*) FROM outbox.job WHERE status = 'dead'"
+_UNFINISHED = """
+SELECT count(*) FROM outbox.job
+ WHERE status NOT IN ('done', 'discarded') AND destination LIKE %s AND created_at < to_timestamp(%s)
+"""
+
+
+class Acts:
+    """Each public method but `catch_up` is the `act` of a phase. It raises if it cannot do its part."""
+
+    def __init__(self, site: Site, timeline: Timeline) -> None:
+        self.redriven = 0
+        self._site, self._say = site, timeline.say
+
+    async def roll_out(self, _: Phase) -> None:
+        """Follows docs/deploy/rollouts.md."""
+        site, replicas = self._site, self._site.replicas
+        replicas.use_next_version()
+        self._say((await replicas.command("migrate", RELAY_DATABASE_DSN=site.dsn)).strip())
+        await replicas.command("sync")
+        await replicas.command("check")
+        for _number in range(REPLICAS):
+            old = replicas.serving[0].name
+            await replicas.start()
+            await replicas.stop_oldest()
+            await site.announce_replicas()
+            replicas.restarts += 1
+            self._say(f"{replicas.serving[-1].name} has replaced {old}")
+
+    async def import_products(self, phase: Phase) -> None:
+        """Inserts through the pooler, and returns when search has all."""
+        products = round(_PRODUCTS_PER_S * phase.seconds)
+        await run(self._site.application.dsn, _IMPORT, products)
+        self._say(f"{products} jobs are committed")
+        await self.catch_up(SEARCH)
+
+    async def release_bug(self, _: Phase) -> None:
+        """With the default retries no job would die within the day, so some have their own `max_attempts`."""
+        self._site.receivers.fail_topic(BAD_TOPIC)
+        await run(self._site.application.dsn, _WITH_ONE_ATTEMPT, BAD_TOPIC)
+
+    async def roll_back(self, _: Phase) -> None:
+        """Follows the remedies of `jobs_failing` and `dead_letters`."""
+        self._site.receivers.fail_topic("")
+        [[self.redriven]] = await run(self._site.dsn, _DEAD)
+        await self._operate("job", "retry", "--destination", BILLING, "--yes")
+        await self._operate("dead", "redrive", "--destination", BILLING, "--yes")
+        await self.catch_up(BILLING)
+
+    async def stop_billing(self, _: Phase) -> None:
+        """Begins the outage."""
+        await self._site.receivers.stop_billing()
+
+    async def start_billing(self, _: Phase) -> None:
+        """Ends the outage, and follows the remedy of `destination_failing`."""
+        await self._site.receivers.start_billing()
+        await self._operate("resume", BILLING, "--now")
+        await self._operate("job", "retry", "--destination", BILLING, "--yes")
+        await self.catch_up(BILLING)
+
+    async def dump(self, phase: Phase) -> None:
+        """Nobody reads the dump for most of the phase, so it keeps its snapshot as that of a large database would."""
+        program = self._site.servers.primary.binaries / "pg_dump"
+        process = await asyncio.create_subprocess_exec(program, self._site.dsn, stdout=subprocess.PIPE)
+        try:
+            await asyncio.sleep(0.8 * phase.seconds)
+            assert process.returncode is None, f"pg_dump ended early, with {process.returncode}"
+        finally:
+            dumped, _ = await process.communicate()
+        assert process.returncode == 0, f"pg_dump ended with {process.returncode}"
+        self._say(f"pg_dump has written {len(dumped) // 1024} KiB")
+
+    async def switch_over(self, _: Phase) -> None:
+        """The replicas find the new primary by themselves."""
+        await asyncio.to_thread(self._site.servers.switch_over)
+        await asyncio.to_thread(self._site.pooler.lead_to, self._site.servers)
+        self._say("the new primary has a synchronous standby, and PgBouncer leads to it")
+        await self.catch_up()
+
+    async def catch_up(self, destination: str = "%") -> None:
+        """Returns when the jobs that exist now are finished."""
+        began_s = time.time()
+        while left := (await run(self._site.dsn, _UNFINISHED, destination, began_s))[0][0]:
+            assert time.time() < began_s + _PATIENCE_S, f"{left} jobs are still unfinished after {_PATIENCE_S} s"
+            await asyncio.sleep(1)
+        self._say(f"the jobs that waited are finished after {time.time() - began_s:.0f} s")
+
+    async def _operate(self, *arguments: str) -> None:
+        said = await self._site.replicas.command(*arguments)
+        self._say(f"relay {' '.join(arguments)}: {' '.join(said.split())}")

@@ -1,0 +1,80 @@
+"""A real Prometheus (Debian: apt-get install prometheus) with the chart's rules and its interval between scrapes."""
+
+import asyncio
+import contextlib
+import json
+import shutil
+from collections.abc import Collection
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import yaml
+
+from relay.local.sandbox import Sandbox, last_lines
+from tests.stress.soak.day import TARGET_DOWN
+from tests.support.configuration import write
+from tests.support.ports import free_port
+from tests.support.program import ROOT
+
+RULES = ROOT / "charts/relay/rules/relay.yaml"
+_PATIENCE_S = 120
+
+
+class Prometheus:
+    """Runs until the sandbox ends."""
+
+    def __init__(self, sandbox: Sandbox, logs: Path, http: aiohttp.ClientSession) -> None:
+        self._http, self._port, self._log = http, free_port(), logs / "prometheus.log"
+        self._targets_file, settings = sandbox.path / "targets.json", sandbox.path / "prometheus.yaml"
+        self._targets: set[str] = set()
+        self._targets_file.write_text("[]")
+        interval = yaml.safe_load((ROOT / "charts/relay/values.yaml").read_text())["podMonitor"]["interval"]
+        discovery = {"files": [str(self._targets_file)], "refresh_interval": "5s"}
+        content = {
+            "global": {"scrape_interval": interval, "evaluation_interval": interval},
+            "rule_files": [str(RULES)],
+            "scrape_configs": [{"job_name": "relay", "file_sd_configs": [discovery]}],
+        }
+        write(settings, content)
+        options = (f"--web.listen-address=127.0.0.1:{self._port}", f"--storage.tsdb.path={logs / 'prometheus'}")
+        program = shutil.which("prometheus") or "prometheus"
+        self._process = sandbox.start([program, f"--config.file={settings}", *options], log=self._log)
+
+    async def scrape(self, ports: Collection[int]) -> None:
+        """Makes these the targets, as Kubernetes does for pods, and returns when all are up."""
+        self._targets = {f"127.0.0.1:{each}" for each in ports}
+        unfinished = self._targets_file.with_suffix(".new")
+        unfinished.write_text(json.dumps([{"targets": sorted(self._targets), "labels": {"namespace": "shop"}}]))
+        unfinished.replace(self._targets_file)
+        async with asyncio.timeout(_PATIENCE_S):
+            while True:
+                assert self._process.poll() is None, f"Prometheus has ended: {last_lines(self._log)}"
+                with contextlib.suppress(aiohttp.ClientError):
+                    if not await self._down():
+                        return
+                await asyncio.sleep(1)
+
+    async def rules(self) -> list[dict[str, Any]]:
+        """Returns the rules that it has loaded, with their state."""
+        return [each for group in (await self._get("rules"))["groups"] for each in group["rules"]]
+
+    async def signs(self) -> dict[str, str]:
+        """Returns the firing alerts, and whatever keeps alerts from firing, each with a sentence."""
+        found = {TARGET_DOWN: ", ".join(down)} if (down := await self._down()) else {}
+        for rule in await self.rules():
+            if rule["health"] == "err":
+                found[f"rule fails: {rule['name']}"] = rule["lastError"]
+            for each in rule["alerts"]:
+                if each["state"] == "firing":
+                    sign = f"{rule['name']} {each['labels'].get('destination', '')}".strip()
+                    found[sign] = each["annotations"]["summary"]
+        return found
+
+    async def _down(self) -> list[str]:
+        targets = (await self._get("targets"))["activeTargets"]
+        return sorted(self._targets - {each["labels"]["instance"] for each in targets if each["health"] == "up"})
+
+    async def _get(self, path: str) -> Any:
+        async with self._http.get(f"http://127.0.0.1:{self._port}/api/v1/{path}", raise_for_status=True) as response:
+            return (await response.json())["data"]

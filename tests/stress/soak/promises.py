@@ -1,0 +1,150 @@
+"""Compares what was committed with what the receivers and the collector got. No I/O."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from tests.integration.telemetry.traces.collector import Span
+from tests.stress.soak.day import TENANTS, Period
+
+# The relay's default deadline is 15 s. After an answer that took half of it, the job may come again.
+SLOW_S = 7.5
+#: A job is accepted within this time, unless a phase lets it wait. That covers a timeout with its retry, twice.
+LATE_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A row of the ledger. `receiver` is its destination, or the tenant of its endpoint."""
+
+    id: int
+    receiver: str
+    topic: str
+    entity_key: str | None
+    key: str
+    digest: str
+    traceparent: str
+    inserted_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """A line of webhook.py. nginx had the request at `queued_s`, and a worker at `began_s`."""
+
+    receiver: str
+    key: str
+    digest: str
+    traceparent: str | None
+    status: int
+    queued_s: float
+    began_s: float
+    ended_s: float
+
+
+@dataclass
+class Verdict:
+    """`broken` has the jobs or keys that broke a promise, by `SENTENCES`. `waits_s` is until each job was accepted."""
+
+    broken: dict[str, list[object]] = field(default_factory=lambda: {name: [] for name in SENTENCES})
+    waits_s: dict[Job, float] = field(default_factory=dict)
+    duplicates: int = 0
+    slow: int = 0
+    traced: int = 0
+
+    @property
+    def faults(self) -> list[str]:
+        """A sentence for each promise that was broken."""
+        return [f"{SENTENCES[name]}: {len(some)}, such as {some[:5]}" for name, some in self.broken.items() if some]
+
+
+SENTENCES = {
+    "lost": "jobs that were committed and never accepted",
+    "strangers": "requests with a key or a body that no committed job has",
+    "unsigned": "requests whose signature the receiver refused",
+    "repeated": "jobs that arrived again although they were accepted in time",
+    "inversions": "jobs that arrived after a later one of their entity",
+    "overlaps": "jobs that began before the previous one of their entity was accepted",
+    "late": f"jobs that waited for more than {LATE_S:g} s without a reason",
+    "untraced": "sampled jobs whose delivery cannot be followed from the producer's span to the receiver",
+}
+
+
+def judge(jobs: Sequence[Job], requests: Iterable[Request], spans: Iterable[Span], day: Sequence[Period]) -> Verdict:
+    """Returns what the day has shown of the promises. `spans` are those of attempts."""
+    verdict = Verdict()
+    by_content = {(each.receiver, each.key, each.digest): each for each in jobs}
+    accepted: dict[Job, Request] = {}
+    lanes = defaultdict[tuple[str, str], list[tuple[Job, Request]]](list)
+    for request in sorted(requests, key=lambda each: each.began_s):
+        if request.status == 401:
+            verdict.broken["unsigned"].append(request.key)
+        if (job := by_content.get((request.receiver, request.key, request.digest))) is None:
+            verdict.broken["strangers"].append(request.key)
+            continue
+        if before := accepted.get(job):
+            verdict.duplicates += 1
+            verdict.broken["repeated"] += [] if _is_slow(before) else [job.id]
+        if request.status == 204:
+            accepted[job] = request
+            verdict.slow += _is_slow(request)
+            verdict.waits_s.setdefault(job, request.ended_s - job.inserted_s)
+        if job.entity_key is not None:
+            lanes[job.receiver, job.entity_key].append((job, request))
+    verdict.broken["lost"] = [each.id for each in jobs if each not in accepted]
+    verdict.broken["late"] = [job.id for job, wait_s in verdict.waits_s.items() if _is_late(job, wait_s, day)]
+    for lane in lanes.values():
+        _judge_lane(lane, verdict)
+    _judge_traces(accepted, spans, verdict)
+    return verdict
+
+
+def _is_slow(request: Request) -> bool:
+    return request.ended_s - request.queued_s > SLOW_S
+
+
+def _is_late(job: Job, wait_s: float, day: Sequence[Period]) -> bool:
+    names = {job.receiver, f"{job.receiver} {job.topic}"}
+    excused_s = sum(
+        max(0.0, min(each.ended_s, job.inserted_s + wait_s) - max(each.began_s, job.inserted_s))
+        for each in day
+        if names.intersection(each.phase.waiting)
+    )
+    return wait_s - excused_s > LATE_S
+
+
+def _judge_lane(lane: Sequence[tuple[Job, Request]], verdict: Verdict) -> None:
+    latest, is_accepted, busy_until_s = 0, True, 0.0
+    for job, request in lane:
+        if job.id < latest:
+            verdict.broken["inversions"].append(job.id)
+            continue
+        if job.id > latest:
+            if not is_accepted or request.began_s < busy_until_s:
+                verdict.broken["overlaps"].append(job.id)
+            latest, is_accepted = job.id, False
+        if request.status == 204:
+            is_accepted, busy_until_s = True, max(busy_until_s, request.ended_s)
+
+
+def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdict: Verdict) -> None:
+    delivering = {
+        int(each.attributes["messaging.message.id"]): each
+        for each in spans
+        if each.attributes["outbox.outcome"] == "done"
+    }
+    for job, request in accepted.items():
+        if not job.traceparent.endswith("-01"):
+            continue
+        span = delivering.get(job.id)
+        # A tenant is not told the context.
+        told = None if span is None or job.receiver in TENANTS else _context(span.trace_id, span.span_id)
+        links = [_context(each.trace_id, each.span_id) for each in span.links] if span else []
+        if links == [job.traceparent[:-3]] and (request.traceparent and request.traceparent[:-3]) == told:
+            verdict.traced += 1
+        else:
+            verdict.broken["untraced"].append(job.id)
+
+
+def _context(trace_id: str, span_id: str) -> str:
+    """A `traceparent` without its flags."""
+    return f"00-{trace_id}-{span_id}"

@@ -1,0 +1,73 @@
+"""The receivers: billing, search and the tenants have a gunicorn each, behind one nginx with TLS."""
+
+import base64
+import contextlib
+import hashlib
+import json
+import shutil
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import standardwebhooks
+import trustme
+
+from tests.stress.soak.day import BILLING, SEARCH, TENANTS
+from tests.stress.soak.promises import Request
+from tests.support.gunicorn import four_workers
+from tests.support.nginx import nginx
+from tests.support.ports import free_port
+
+SECRETS = {
+    name: "whsec_" + base64.b64encode(hashlib.sha256(name.encode()).digest()).decode()
+    for name in (BILLING, SEARCH, *TENANTS)
+}
+
+
+class Receivers:
+    """They work in `folder`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.ca_file = folder / "ca.pem"
+        self._folder = folder
+        self._origin = ""
+        self._billing = contextlib.AsyncExitStack()
+        self._billing_port = free_port()
+
+    def url(self, receiver: str) -> str:
+        """Where a destination or a tenant gets its jobs."""
+        return f"{self._origin}/relay/{receiver}"
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Serves while the context is open."""
+        folder, authority = self._folder, trustme.CA()
+        folder.mkdir()
+        shutil.copy(Path(__file__).with_name("webhook.py"), folder)
+        (folder / "standardwebhooks").symlink_to(standardwebhooks.__path__[0])
+        (folder / "receivers.json").write_text(json.dumps(SECRETS))
+        authority.cert_pem.write_to_path(self.ca_file)
+        authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(folder / "server.pem")
+        async with self._billing, four_workers(folder, "webhook") as search, four_workers(folder, "webhook") as tenants:
+            await self.start_billing()
+            ports = {BILLING: self._billing_port, SEARCH: search} | dict.fromkeys(TENANTS, tenants)
+            routes = (f"location /relay/{name} {{ proxy_pass http://127.0.0.1:{at}; }}" for name, at in ports.items())
+            http = "proxy_set_header X-Queued $msec;"
+            async with nginx(folder, " ".join(routes), http, folder / "server.pem") as self._origin:
+                yield
+
+    async def start_billing(self) -> None:
+        """Starts its gunicorn."""
+        await self._billing.enter_async_context(four_workers(self._folder, "webhook", self._billing_port))
+
+    async def stop_billing(self) -> None:
+        """Stops its gunicorn."""
+        await self._billing.aclose()
+
+    def fail_topic(self, topic: str) -> None:
+        """Billing answers 500 to this topic from now on, and to none if it is empty."""
+        (self._folder / "bad-topic").write_text(topic)
+
+    def requests(self) -> list[Request]:
+        """Returns all that were answered."""
+        with (self._folder / "requests.jsonl").open() as lines:
+            return [Request(**json.loads(each)) for each in lines]

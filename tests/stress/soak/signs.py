@@ -1,0 +1,70 @@
+"""Judges whether each finding and alert came when it should, and at no other time. No I/O."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from tests.stress.soak.day import Period
+
+# For how long a sign may outlast the phase that allows it: a look, or the way of a gauge to an alert, or its range.
+_OUTLASTS_S, _ALERT_OUTLASTS_S = 10.0, 60.0
+_RANGES_S = {"RelayDeadLettersGrowing": 900.0}
+# A sign is demanded only if the phase leaves the time for a look.
+_LOOK_S = 10.0
+
+
+@dataclass(frozen=True)
+class Look:
+    """The signs that showed at one time."""
+
+    at_s: float
+    signs: frozenset[str]
+
+
+def is_alert(sign: str) -> bool:
+    """Whether the sign comes from Prometheus."""
+    return sign.startswith("Relay")
+
+
+def demanded(period: Period, *, alerts: bool) -> dict[str, float]:
+    """Returns the signs for which the phase was long enough, each with the time from which it has to show."""
+    from_s = {sign: period.began_s + after_s for sign, after_s in period.phase.must.items()}
+    return {
+        sign: at_s
+        for sign, at_s in from_s.items()
+        if at_s + _LOOK_S <= period.ended_s and (alerts or not is_alert(sign))
+    }
+
+
+def judge(periods: Sequence[Period], looks: Sequence[Look], *, alerts: bool) -> list[str]:
+    """Returns a sentence for each sign that was missing in a phase, or had no place there."""
+    return [
+        sentence
+        for period in periods
+        for sentence in (*_missing(period, looks, alerts=alerts), *_unexpected(period, periods, looks))
+    ]
+
+
+def _missing(period: Period, looks: Sequence[Look], *, alerts: bool) -> Iterator[str]:
+    for sign, from_s in demanded(period, alerts=alerts).items():
+        due = [each for each in looks if from_s <= each.at_s < period.ended_s]
+        without = [each for each in due if sign not in each.signs]
+        if without or not due:
+            since = f"from second {from_s - period.began_s:.0f} on"
+            yield f"{period.phase.name}: {sign} must show {since}, and {len(without)} of {len(due)} looks lacked it"
+
+
+def _unexpected(period: Period, periods: Sequence[Period], looks: Sequence[Look]) -> Iterator[str]:
+    own = (each for each in looks if period.began_s <= each.at_s < period.ended_s)
+    found = Counter(sign for each in own for sign in each.signs if not _is_allowed(sign, each.at_s, periods))
+    for sign, times in sorted(found.items()):
+        yield f"{period.phase.name}: {sign} has no place here, and showed at {times} looks"
+
+
+def _is_allowed(sign: str, at_s: float, periods: Sequence[Period]) -> bool:
+    outlasts_s = _ALERT_OUTLASTS_S + _RANGES_S.get(sign.split(maxsplit=1)[0], 0.0) if is_alert(sign) else _OUTLASTS_S
+    return any(
+        each.began_s <= at_s < each.ended_s + outlasts_s
+        for each in periods
+        if sign in each.phase.must or sign in each.phase.may
+    )

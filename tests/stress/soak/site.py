@@ -1,0 +1,100 @@
+"""Sets up the programs of the day, and connects them."""
+
+import asyncio
+import contextlib
+import shutil
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import aiohttp
+from psycopg.conninfo import make_conninfo
+
+from relay.local.sandbox import Sandbox
+from tests.integration.telemetry.traces.collector import Collector
+from tests.stress.failover.standby import Pair, pair
+from tests.stress.soak.application import Application
+from tests.stress.soak.day import TENANTS
+from tests.stress.soak.prometheus import Prometheus
+from tests.stress.soak.receivers import SECRETS, Receivers
+from tests.stress.soak.replicas import REPLICAS, Replicas
+from tests.support.databases import run
+from tests.support.pooler import pgbouncer
+from tests.support.ports import free_port
+
+_DATABASE = "shop"
+_STANDBY_MS = 3
+
+
+class Pooler:
+    """The application's PgBouncer, which keeps its port."""
+
+    def __init__(self, sandbox: Sandbox) -> None:
+        self._sandbox, self._port, self._running = sandbox, free_port(), contextlib.ExitStack()
+
+    def lead_to(self, servers: Pair) -> str:
+        """Starts it anew, for the present primary. Returns the application's connection string."""
+        self.stop()
+        started = pgbouncer(self._sandbox, servers.primary.dsn(_DATABASE), ["shop"], port=self._port)
+        return make_conninfo(self._running.enter_context(started), user="shop")
+
+    def stop(self) -> None:
+        """Stops it, if it runs."""
+        self._running.close()
+
+
+@dataclass
+class Site:
+    """A running installation. `dsn` leads the superuser to whichever server is the primary."""
+
+    dsn: str
+    servers: Pair
+    pooler: Pooler
+    application: Application
+    receivers: Receivers
+    replicas: Replicas
+    collector: Collector
+    prometheus: Prometheus | None
+
+    async def announce_replicas(self) -> None:
+        """Returns when Prometheus scrapes the replicas that serve."""
+        if self.prometheus:
+            await self.prometheus.scrape([each.port for each in self.replicas.serving])
+
+
+@contextlib.asynccontextmanager
+async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Site]:
+    """Yields the installation with its replicas ready. All logs are in the folder `logs` afterwards."""
+    async with contextlib.AsyncExitStack() as stack:
+        servers = stack.enter_context(pair(synchronous=True, round_trip_ms=_STANDBY_MS))
+        collector = await stack.enter_async_context(Collector())
+        sandbox = stack.enter_context(Sandbox())
+        homes = [servers.primary.home.parent, servers.standby.home.parent, sandbox.path]
+        stack.callback(_copy_logs, homes, logs)
+        http = await stack.enter_async_context(aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(20)))
+        receivers = Receivers(logs / "receivers")
+        await stack.enter_async_context(receivers.running())
+        servers.primary.create_database(_DATABASE)
+        dsn = servers.dsn(_DATABASE)
+        tracing = {"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.endpoint}/v1/traces"}
+        replicas = Replicas(sandbox, logs, http, tracing)
+        replicas.configure(make_conninfo(dsn, user="relay"), receivers)
+        await replicas.command("migrate", RELAY_DATABASE_DSN=dsn)
+        await run(dsn, Path(__file__).with_name("ledger.sql").read_text())
+        await replicas.command("sync")
+        for each in TENANTS:
+            await run(dsn, "SELECT outbox.add_endpoint(%s, %s, secret => %s)", each, receivers.url(each), SECRETS[each])
+        await asyncio.gather(*(replicas.start() for _ in range(REPLICAS)))
+        pooler = Pooler(sandbox)
+        stack.callback(pooler.stop)
+        application = Application(pooler.lead_to(servers), seed)
+        prometheus = Prometheus(sandbox, logs, http) if alerts else None
+        site = Site(dsn, servers, pooler, application, receivers, replicas, collector, prometheus)
+        await site.announce_replicas()
+        yield site
+
+
+def _copy_logs(homes: Sequence[Path], logs: Path) -> None:
+    for number, home in enumerate(homes, 1):
+        for log in home.glob("*.log"):
+            shutil.copy(log, logs / f"{log.stem}-{number}.log")

@@ -1,0 +1,26 @@
+"""A real gunicorn (Debian: apt-get install gunicorn)."""
+
+import asyncio
+import contextlib
+import shutil
+import signal
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from relay.local.sandbox import Sandbox
+from tests.support.ports import free_port, listens
+
+
+@contextlib.asynccontextmanager
+async def four_workers(folder: Path, application: str, port: int = 0) -> AsyncIterator[int]:
+    """Serves a WSGI application of `folder`, and yields its port. Requests wait for a worker in the socket's queue."""
+    port = port or free_port()
+    options = ("--workers=4", f"--bind=127.0.0.1:{port}", "--backlog=2048", f"--chdir={folder}", "--graceful-timeout=1")
+    argv = [shutil.which("gunicorn") or "gunicorn", *options, application]
+    with Sandbox() as sandbox:
+        process = sandbox.start(argv, log=folder / "gunicorn.log", end=signal.SIGTERM)
+        await listens(port)
+        try:
+            yield port
+        finally:
+            await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)

@@ -1,0 +1,75 @@
+"""The table of `make soak`, and how its findings and alerts are judged."""
+
+import pytest
+import yaml
+
+from relay.model.finding import LEVELS
+from tests.stress.soak import day
+from tests.stress.soak.day import DAY, FULL_MINUTES, QUICK_MINUTES, Period, Phase, planned
+from tests.stress.soak.signs import Look, demanded, is_alert, judge
+from tests.support.program import ROOT
+
+FINDING, ALERT = "destination_failing billing", "RelayBreakerOpen billing"
+PERIODS = [
+    Period(Phase("night", 0, 0, ""), 0, 100),
+    Period(Phase("outage", 0, 0, "", must={FINDING: 30, ALERT: 60}, may=["jobs_overdue billing"]), 100, 200),
+    Period(Phase("evening", 0, 0, ""), 200, 400),
+]
+RIGHT = {FINDING: range(110, 205), ALERT: range(150, 250)}
+
+
+def faults(shown, periods=PERIODS, *, alerts=True):
+    looks = [Look(at_s, frozenset(sign for sign in shown if at_s in shown[sign])) for at_s in range(0, 400, 5)]
+    return judge(periods, looks, alerts=alerts)
+
+
+def test_signs_at_their_times_are_no_fault():
+    assert faults(RIGHT) == []
+    assert faults({**RIGHT, "jobs_overdue billing": range(150, 170)}) == []
+
+
+@pytest.mark.parametrize(
+    "times", [(), range(140, 200), range(110, 190), {*range(110, 200)} - {150}], ids=["never", "late", "gone", "gap"]
+)
+def test_a_sign_must_show_from_its_second_to_the_end_of_its_phase(times):
+    [fault] = faults({**RIGHT, FINDING: times})
+    assert fault.startswith(f"outage: {FINDING} must show from second 30 on")
+
+
+@pytest.mark.parametrize(
+    ("sign", "times", "phase"),
+    [
+        (FINDING, range(95, 200), "night"),
+        (FINDING, range(110, 220), "evening"),
+        (ALERT, range(150, 270), "evening"),
+        ("destination_failing search", [150], "outage"),
+    ],
+)
+def test_a_sign_at_another_time_or_about_another_subject_is_a_fault(sign, times, phase):
+    [fault] = faults({**RIGHT, sign: times})
+    assert fault.startswith(f"{phase}: {sign} has no place here")
+
+
+def test_a_phase_without_a_look_shows_no_sign():
+    assert len(judge(PERIODS, [], alerts=True)) == 2
+
+
+def test_alerts_are_demanded_only_with_prometheus():
+    assert faults({FINDING: RIGHT[FINDING]}, alerts=False) == []
+    assert len(faults({FINDING: RIGHT[FINDING]})) == 1
+
+
+@pytest.mark.parametrize(("minutes", "alerts"), [(QUICK_MINUTES, False), (FULL_MINUTES, True), (600, True)])
+def test_the_phases_are_long_enough_for_their_signs(minutes, alerts):
+    phases = planned(minutes)
+    assert sum(each.seconds for each in phases) == pytest.approx(60 * minutes)
+    for phase in phases:
+        wanted = {sign for sign in phase.must if alerts or not is_alert(sign)}
+        assert set(demanded(Period(phase, 0, phase.seconds), alerts=alerts)) == wanted
+
+
+def test_the_table_names_only_findings_and_alerts_that_exist():
+    [group] = yaml.safe_load((ROOT / "charts/relay/rules/relay.yaml").read_text())["groups"]
+    signs = {sign for each in DAY for sign in (*each.must, *each.may)}
+    signs -= {day.STATUS_UNREAD, day.TARGET_DOWN, day.COMMIT_FAILED}
+    assert {each.split()[0] for each in signs} <= {*LEVELS, *(each["alert"] for each in group["rules"])}
