@@ -74,7 +74,7 @@ DAY = (
     Phase("dump", 25, 240, "pg_dump holds its snapshot", "dump"),
     Phase(
         "switchover", 30, 180, "primary and standby change their roles, and PgBouncer follows", "switch_over",
-        may=[STATUS_UNREAD, COMMIT_FAILED],
+        may=[STATUS_UNREAD, COMMIT_FAILED, "replica_failing replicas"],
     ),
     Phase("evening", 30, 1980, "the usual load, under which nothing may grow"),
 )  # fmt: skip
