@@ -47,6 +47,7 @@ class Visitor:
         self._rng = random.Random(seed)
         self._sessions: list[_Session] = []
         self._login = ""
+        self._timeout_s = 3.0
 
     async def run(self) -> None:
         """Visits until it is cancelled."""
@@ -56,6 +57,8 @@ class Visitor:
 
     async def see_all(self) -> None:
         """Visits each database that is served until it has shown its own mark in each kind of page, or time is up."""
+        # No replica is frozen any more, and a page of a distant database can take seconds on a busy machine.
+        self._timeout_s = 20.0
         end_s, since = time.monotonic() + PATIENCE_S, len(self.pages)
         names = [each.name for each in self._members if not (each.left or each.quiet)]
         while names and time.monotonic() < end_s:
@@ -128,7 +131,7 @@ class Visitor:
         address = f"http://127.0.0.1:{ports.web if is_admin else ports.portal}"
         headers = {"Origin": address if is_admin else PORTAL_ORIGIN, **headers}
         async with (
-            ClientSession(cookie_jar=DummyCookieJar(), timeout=ClientTimeout(total=3)) as client,
+            ClientSession(cookie_jar=DummyCookieJar(), timeout=ClientTimeout(total=self._timeout_s)) as client,
             client.request(method, address + path, headers=headers, data=form, allow_redirects=False) as response,
         ):
             cookie = response.headers.get("Set-Cookie", "").partition(";")[0]
