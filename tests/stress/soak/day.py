@@ -42,6 +42,8 @@ _OUTAGE = {
     "RelayBreakerOpen billing": 300 + 90,
     "RelayBacklogOld billing": 300 + 300 + 90,
 }
+# A burst starts with all slots, and a receiver that is short of CPU time lets some of those handshakes time out.
+_BURST = ("jobs_overdue search", "jobs_failing search", "destination_failing search")
 
 # The rollout comes early, so that the replicas whose growth is judged have lived through the rest of the day.
 DAY = (
@@ -53,7 +55,7 @@ DAY = (
     Phase("peak", 40, 480, "five times the usual load", load=PEAK),
     Phase(
         "import", 40, 360, "one transaction inserts a job for each product, for search", "import_products",
-        may=["jobs_overdue search"], waiting=[SEARCH],
+        may=_BURST, waiting=[SEARCH],
     ),
     Phase(
         "bad_release", 105, 480, "billing answers 500 to one topic; three of its jobs have one attempt", "release_bug",

@@ -1,4 +1,4 @@
-"""The receivers: billing, search and the tenants have a gunicorn each, behind one nginx with TLS."""
+"""The receivers: billing, search and the tenants have a gunicorn each, behind an nginx of its own with TLS."""
 
 import base64
 import contextlib
@@ -17,6 +17,7 @@ from tests.support.gunicorn import four_workers
 from tests.support.nginx import nginx
 from tests.support.ports import free_port
 
+_CUSTOMERS = "customers"
 SECRETS = {
     name: "whsec_" + base64.b64encode(hashlib.sha256(name.encode()).digest()).decode()
     for name in (BILLING, SEARCH, *TENANTS)
@@ -29,13 +30,13 @@ class Receivers:
     def __init__(self, folder: Path) -> None:
         self.ca_file = folder / "ca.pem"
         self._folder = folder
-        self._origin = ""
+        self._origins: dict[str, str] = {}
         self._billing = contextlib.AsyncExitStack()
         self._billing_port = free_port()
 
     def url(self, receiver: str) -> str:
         """Where a destination or a tenant gets its jobs."""
-        return f"{self._origin}/relay/{receiver}"
+        return f"{self._origins[_CUSTOMERS if receiver in TENANTS else receiver]}/relay/{receiver}"
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -47,13 +48,17 @@ class Receivers:
         (folder / "receivers.json").write_text(json.dumps(SECRETS))
         authority.cert_pem.write_to_path(self.ca_file)
         authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(folder / "server.pem")
-        async with self._billing, four_workers(folder, "webhook") as search, four_workers(folder, "webhook") as tenants:
+        async with self._billing, contextlib.AsyncExitStack() as stack:
             await self.start_billing()
-            ports = {BILLING: self._billing_port, SEARCH: search} | dict.fromkeys(TENANTS, tenants)
-            routes = (f"location /relay/{name} {{ proxy_pass http://127.0.0.1:{at}; }}" for name, at in ports.items())
-            http = "proxy_set_header X-Queued $msec;"
-            async with nginx(folder, " ".join(routes), http, folder / "server.pem") as self._origin:
-                yield
+            ports = {BILLING: self._billing_port}
+            for name in (SEARCH, _CUSTOMERS):
+                ports[name] = await stack.enter_async_context(four_workers(folder, "webhook"))
+            for name, port in ports.items():
+                (folder / name).mkdir()
+                location = f"proxy_set_header X-Queued $msec; proxy_pass http://127.0.0.1:{port};"
+                proxy = nginx(folder / name, location, certificate=folder / "server.pem")
+                self._origins[name] = await stack.enter_async_context(proxy)
+            yield
 
     async def start_billing(self) -> None:
         """Starts its gunicorn."""
