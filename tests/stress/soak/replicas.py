@@ -25,6 +25,8 @@ REPLICAS = 3
 RETENTION = {"done_s": 60, "attempt_s": 120}
 _TOKEN = "the-token-of-a-viewer-of-the-day"
 _START_S, _GRACE_S = 120, 40
+# A command skips a job that a replica claims at that moment, and its operator then runs it again.
+_SKIPPED, _TRIES = 5, 5
 
 
 @dataclass(frozen=True)
@@ -79,8 +81,10 @@ class Replicas:
 
     async def command(self, *arguments: str, **variables: str) -> str:
         """Runs a command that must succeed, and returns its output."""
-        log = self._logs / f"command-{next(self._commands)}-{arguments[0]}.log"
-        code = await ended(self._sandbox, self._with(**variables).start(*arguments, log=log))
+        for _ in range(_TRIES):
+            log = self._logs / f"command-{next(self._commands)}-{arguments[0]}.log"
+            if (code := await ended(self._sandbox, self._with(**variables).start(*arguments, log=log))) != _SKIPPED:
+                break
         assert code == 0, f"relay {' '.join(arguments)} ended with {code}: {last_lines(log)}"
         return log.read_text()
 
