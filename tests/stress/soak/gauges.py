@@ -18,10 +18,10 @@ SELECT (SELECT max((SELECT count(*) FROM pg_stat_activity WHERE application_name
        (SELECT coalesce(extract(epoch FROM now() - min(finished_at)), 0)::integer FROM outbox.job WHERE status = 'done')
 """
 # By how much a line through the readings may rise, as a share of their mean, and in the gauge's unit: the larger of the
-# two. A page more, or a vacuum that came late, is no trend.
+# two. A page more, or a vacuum that came late, is no trend; nor is a pool that fills up after the switchover.
 _SHARE = 0.05
 _SLACK = {
-    "rss_kib": 2048, "descriptors": 4, "connections": 1, "job_kib": 512, "indexes_kib": 512, "attempt_kib": 512,
+    "rss_kib": 2048, "descriptors": 6, "connections": 3, "job_kib": 512, "indexes_kib": 512, "attempt_kib": 512,
     "kept_s": 10,
 }  # fmt: skip
 
