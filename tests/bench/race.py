@@ -32,11 +32,11 @@ class Race:
         return statistics.median(self.ratios)
 
 
-def race(bench: Bench, peer: Side, jobs: int = JOBS, turns: int = TURNS, relay: Side = RELAY) -> Race:
+def race(bench: Bench, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Race:
     """Prints and returns how many times faster the relay is than the peer just before and after it."""
     theirs, ours = [bench.deliveries(peer, jobs, 500)], []
     for _ in range(turns):
-        ours.append(bench.deliveries(relay, jobs, 500))
+        ours.append(bench.deliveries(RELAY, jobs, 500))
         theirs.append(bench.deliveries(peer, jobs, 500))
     our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
     our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
@@ -44,7 +44,7 @@ def race(bench: Bench, peer: Side, jobs: int = JOBS, turns: int = TURNS, relay: 
     key_shares = ours[-1].key_shares, theirs[-1].key_shares
     found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares)
     print(f"\n{f'{jobs:,} jobs by turns':24}{'jobs/s':>8}{'client ms':>11}")
-    for side, per_s, client_ms, keys in zip((relay, peer), found.per_s, found.client_ms, key_shares, strict=True):
+    for side, per_s, client_ms, keys in zip((RELAY, peer), found.per_s, found.client_ms, key_shares, strict=True):
         print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}  {' and '.join(keys)}".rstrip())
     print(f"{'ratio':24}{found.ratio:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)
     return found

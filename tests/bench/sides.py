@@ -21,7 +21,6 @@ class Side:
     `claim` is an ILIKE pattern that matches only its claims in pg_stat_statements. `lanes` is the number of entity keys
     of its jobs: `each` for one per job, empty for unordered jobs. `keys` says whether the system has entity keys.
     `kept` counts the rows that its deliveries leave for retention to delete, and is empty if they leave none.
-    With a `port`, its process reaches the database there, and its producer directly.
     """
 
     name: str
@@ -33,7 +32,6 @@ class Side:
     keys: bool = True
     kept: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
-    port: int | None = None
 
     @property
     def system(self) -> str:

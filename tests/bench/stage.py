@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import signal
 import subprocess
 import time
@@ -124,8 +123,7 @@ class Stage:
     def running(self, url: str, slots: int = SLOTS, *, warm_up: int = WARM_UP) -> Iterator[subprocess.Popen[bytes]]:
         """The side's process, once it has delivered `warm_up` times its slots, and has nothing to do."""
         self.insert(warm_up * slots, 500)
-        dsn = self.dsn if self.side.port is None else re.sub(r":\d+/", f":{self.side.port}/", self.dsn)
-        argv = [*self.side.program(), "run", dsn, url, str(slots)]
+        argv = [*self.side.program(), "run", self.dsn, url, str(slots)]
         process = self._sandbox.start(argv, env=self.environment, log=self._log)
         try:
             with self.connect() as connection:
