@@ -104,7 +104,7 @@ def test_every_setting_that_the_guides_name_exists() -> None:
     # PostgreSQL's and other people's; the rest has to be a setting, an event or a word of the schema.
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
     foreign |= {"credential_process", "max_connections", "served_as", "relay.yaml", "time_limit"}
-    foreign |= {"autovacuum_freeze_max_age", "pg_stat_progress_vacuum", "statement_timeout", "pg_dump"}
+    foreign |= {"autovacuum_freeze_max_age", "pg_stat_progress_vacuum", "statement_timeout", "pg_dump", "job_entity"}
     files = [*ROOT.glob("schema/*.sql"), *ROOT.glob("relay/database/sql/endpoint_setup/*.sql")]
     schema = "\n".join(file.read_text() for file in files)
     events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
