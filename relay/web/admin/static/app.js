@@ -5,7 +5,8 @@
 const box = document.getElementById("refresh");
 const live = document.getElementById("live");
 const attempts = document.getElementById("attempts");
-const search = document.getElementById("search");
+// Lists of endpoints and databases have a field with the same id.
+const search = document.querySelector("p#search");
 const KEY = "relay-refresh";
 const MOST_ATTEMPTS = 100;
 const MOST_MATCHES = 50;
