@@ -7,18 +7,18 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.databases import one_database
+from relay.cli.databases.choice import one_database
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import open_database, report_on_error, require_confirmation, stop_on_signal
 from relay.cli.voice import remark
 from relay.config import Settings
 from relay.database.connection.pool import Database
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.operator.bulk.batches import Bulk
 from relay.operator.bulk.dead_letters import DeadLetters, leaves_out_endpoints
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection, resolve_range
-from relay.rules.operations.report import Report
+from relay.operator.operations.report import Report
 from relay.text.counts import counted
 from relay.text.times import TimeRange
 

@@ -7,22 +7,22 @@ from typing import Literal
 import click
 
 from relay.cli import output
-from relay.cli.databases import MISSED, cover, covers_all, one_database, shared
+from relay.cli.databases.choice import MISSED, cover, covers_all, one_database, shared
 from relay.cli.options import json_option
 from relay.cli.runner import async_command, load_settings
 from relay.cli.voice import SUBJECT, addressed
 from relay.config import Settings
+from relay.databases.fan_out import Missed
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.operator.check.citus import CitusSurvey
 from relay.operator.check.configuration import check_configuration, faults_of
 from relay.operator.check.database import REACHABLE, check_database
 from relay.operator.check.identities import check_identities
-from relay.operator.check.proxy import check_proxy
-from relay.operator.check.several import Survey, coverage
-from relay.operator.check.verdict import Verdict
-from relay.operator.check.wake import check_wake
-from relay.operator.several.fan_out import Missed
+from relay.operator.databases.check import Survey, coverage
+from relay.operator.databases.wake_check import check_wake
+from relay.operator.endpoints.proxy_check import check_proxy
+from relay.operator.verdict import Verdict
 from relay.text.commands import on_database, on_databases, suggests
 from relay.text.counts import some_of
 

@@ -28,7 +28,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "status": Entry("observe:status", "Show what waits, what fails, and what to do."),
         "job": Entry("job:job", "List and show jobs; cancel, retry or erase them."),
         "dead": Entry("dead:dead", "List, show, redrive and discard dead letters."),
-        "capture": Entry("capture:capture", "Let tables send an event for each change of a row."),
+        "capture": Entry("captures:capture", "Let tables send an event for each change of a row."),
     },
     "Try and debug": {
         "demo": Entry("demo:demo", "Run a shop, a receiver and two replicas.", takes_database=False),
@@ -42,12 +42,12 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "pause": Entry("destination:pause", "Stop sending to a destination."),
         "resume": Entry("destination:resume", "Send to a destination again."),
         "route": Entry("route:route", "Route unrouted jobs to the subscribers of their topics."),
-        "replay": Entry("replay:replay", "Send delivered jobs again."),
-        "backfill": Entry("backfill:backfill", "Give a new destination the jobs that another one got."),
+        "replay": Entry("replay.commands:replay", "Send delivered jobs again."),
+        "backfill": Entry("replay.backfill:backfill", "Give a new destination the jobs that another one got."),
         "operations": Entry("observe:operations", "List who did what, newest first."),
     },
     "Webhooks for your customers": {
-        "endpoint": Entry("endpoint:endpoint", "Manage the webhooks that tenants own."),
+        "endpoint": Entry("endpoints:endpoint", "Manage the webhooks that tenants own."),
         "portal": Entry("serve:portal", "Serve the customers' portal.", takes_database=False),
     },
     "After a restore": {

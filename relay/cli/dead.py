@@ -8,7 +8,7 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
-from relay.cli.databases import one_database
+from relay.cli.databases.choice import one_database
 from relay.cli.groups import Verbs
 from relay.cli.job_output import dead_groups_text, dead_letter_text, dead_letters_text
 from relay.cli.lists import Found, print_list
@@ -31,7 +31,7 @@ from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.dead_groups import DeadGroup, dead_groups
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import with_request
-from relay.rules.operations.summary import JobSummary
+from relay.operator.operations.summary import JobSummary
 
 _exact_error_option = click.option(
     "--exact-error",

@@ -5,7 +5,7 @@ import functools
 import click
 
 from relay.cli import output
-from relay.cli.databases import covers_all, work_on_all
+from relay.cli.databases.choice import covers_all, work_on_all
 from relay.cli.options import json_option, skip_unreachable_option
 from relay.cli.runner import actor, async_command, load_settings, open_database
 from relay.cli.voice import addressed, remark, say

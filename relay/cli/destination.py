@@ -3,7 +3,7 @@
 import click
 
 from relay.cli import output
-from relay.cli.databases import one_database, work_on_all
+from relay.cli.databases.choice import one_database, work_on_all
 from relay.cli.options import (
     all_of,
     by_option,

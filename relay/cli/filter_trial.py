@@ -6,7 +6,7 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range
-from relay.cli.databases import work_on_all
+from relay.cli.databases.choice import work_on_all
 from relay.cli.options import all_of, destination_argument, json_option, since_option, topic_option
 from relay.cli.runner import async_command, load_settings, open_database
 from relay.cli.voice import remark, say

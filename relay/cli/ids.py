@@ -3,7 +3,7 @@
 import click
 
 from relay.cli import output
-from relay.cli.databases import one_database
+from relay.cli.databases.choice import one_database
 from relay.cli.options import json_option, why_option
 from relay.cli.runner import actor, async_command, open_database
 from relay.operator.restore import advance_ids as ids

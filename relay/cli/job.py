@@ -9,7 +9,7 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
-from relay.cli.databases import one_database
+from relay.cli.databases.choice import one_database
 from relay.cli.groups import Verbs
 from relay.cli.job_output import addressed_job, job_text, jobs_text
 from relay.cli.lists import Found, print_list
@@ -31,7 +31,7 @@ from relay.cli.voice import SUBJECT
 from relay.config import Settings
 from relay.errors import StoppedError
 from relay.model.discard import ALL_REASONS
-from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.bulk.retries import Retries

@@ -7,7 +7,7 @@ import click
 
 from relay.cli.output import capped, table
 from relay.cli.voice import addressed
-from relay.model.endpoint import EndpointLabel, is_endpoint
+from relay.model.endpoints import EndpointLabel, is_endpoint
 from relay.model.job_state import FailedAttempt
 from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetterDetails
 from relay.operator.jobs.dead_groups import DeadGroup
@@ -16,8 +16,8 @@ from relay.operator.jobs.request import JobRequest
 from relay.operator.jobs.single import JobDetails
 from relay.operator.jobs.tail import EndedAttempt
 from relay.operator.jobs.timeline import Moment
+from relay.operator.operations.summary import JobSummary
 from relay.rules.matching.discard import described
-from relay.rules.operations.summary import JobSummary
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 from relay.text.times import instant

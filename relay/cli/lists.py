@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 import click
 
 from relay.cli import output
-from relay.cli.databases import covers_all, read_all, remark_once
+from relay.cli.databases.choice import covers_all, read_all, remark_once
 from relay.config import Settings
 from relay.text.times import TimeRange
 

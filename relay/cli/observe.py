@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 import click
 
 from relay.cli import output
-from relay.cli.databases import cover, covers_all, one_database, read_all
+from relay.cli.databases.choice import cover, covers_all, one_database, read_all
+from relay.cli.databases.overview import overview_text, seen, seen_json
 from relay.cli.job_output import attempt_text
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
@@ -16,20 +17,19 @@ from relay.cli.options import (
     destination_option,
     json_option,
 )
-from relay.cli.overview import overview_text, seen, seen_json
 from relay.cli.runner import async_command, load_settings, open_database, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
 from relay.cli.voice import SUBJECT
 from relay.config import Settings
 from relay.config.resolve import resolve_destination
 from relay.database.connection.pool import Database
+from relay.databases.findings import copies
 from relay.errors import UnknownDestinationError
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import STOP_ALL, Finding
 from relay.operator.destinations.configured import DestinationView, configured
 from relay.operator.destinations.registry import Destinations, no_such_destination
 from relay.operator.findings.facts import Expected
-from relay.operator.findings.of_databases import copies
 from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.jobs.tail import tail as follow
 from relay.operator.status.audit_log import Operation, audit_log

@@ -9,10 +9,10 @@ import click
 
 from relay.cli.voice import SUBJECT, addressed, say
 from relay.operator.bulk.route import Routed
-from relay.operator.check.verdict import Verdict
 from relay.operator.destinations.registry import Paused, Synced
+from relay.operator.operations.report import Report
 from relay.operator.status.audit_log import Operation
-from relay.rules.operations.report import Report
+from relay.operator.verdict import Verdict
 from relay.text.counts import by_name
 from relay.text.escaping import escaped, printable_json
 from relay.text.json_text import write_json

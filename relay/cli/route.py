@@ -5,7 +5,7 @@ import asyncio
 import click
 
 from relay.cli import output
-from relay.cli.databases import one_database
+from relay.cli.databases.choice import one_database
 from relay.cli.options import (
     by_option,
     dry_run_option,

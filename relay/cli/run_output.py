@@ -2,7 +2,7 @@
 
 import click
 
-from relay.cli.databases import MISSED
+from relay.cli.databases.choice import MISSED
 from relay.cli.output import as_json
 from relay.cli.voice import remark
 from relay.errors import DatabaseUnavailableError, SchemaError

@@ -16,8 +16,8 @@ from typing import Any, Concatenate, NoReturn, ParamSpec
 import click
 
 from relay.cli import event_loop
+from relay.cli.databases.waking import waking
 from relay.cli.voice import about, remark
-from relay.cli.waking import waking
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database

@@ -6,15 +6,15 @@ from datetime import datetime
 from relay.cli.findings_output import findings_lines
 from relay.cli.output import capped, table
 from relay.cli.voice import addressed
+from relay.databases.sleep_status import Asleep
+from relay.endpoints import counts as endpoint_counts
+from relay.endpoints.summary import EndpointSummary
 from relay.model.discard import DISCARD_REASONS
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.operator.destinations.configured import Configured, DestinationView, RequestForm
-from relay.operator.status.endpoint_summary import EndpointSummary
-from relay.operator.status.sleep import Asleep
 from relay.operator.status.snapshot import DestinationStatus, Status, WaitingLane
 from relay.operator.status.traffic import Traffic
-from relay.rules.diagnosis import endpoint_counts
 from relay.rules.diagnosis.backlog import Outlook, notable
 from relay.rules.diagnosis.destination_condition import FOR_VISIT
 from relay.text.counts import by_name, counted

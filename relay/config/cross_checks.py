@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from relay.config import databases
+from relay.config.databases import section as databases
 from relay.config.destinations import Defaults, DestinationSettings, Request, Retry
 from relay.config.dsn import holds_secret
-from relay.config.endpoints import EndpointSignature, EndpointsSection
+from relay.config.endpoints.section import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import REFERENCE, Secret, text_of
 from relay.config.sections import ReplicaSection, WebSection

@@ -9,15 +9,15 @@ from typing import Literal
 
 from relay.config import credentials
 from relay.config.destinations import DestinationSettings, Request
-from relay.config.endpoints import EndpointSignature, EndpointsSection
+from relay.config.endpoints.keyring import key_bytes
+from relay.config.endpoints.section import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
-from relay.config.keyring import key_bytes
 from relay.config.secrets import Secret
 from relay.config.sections import WebSection
 from relay.config.url import proxy_url
 from relay.model import destination as model
 from relay.model.body import NO_BODY
-from relay.model.endpoint import CatalogueTopic, EndpointPolicy, EndpointProxy, SignatureScheme
+from relay.model.endpoints import CatalogueTopic, EndpointPolicy, EndpointProxy, SignatureScheme
 from relay.rules.requests.method_and_path import by_precedence
 from relay.text.pem import MAX_FILE_BYTES
 

@@ -7,9 +7,9 @@ from typing import Any, Self
 from pydantic import Field, PrivateAttr, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
-from relay.config.databases import DatabasesSection
+from relay.config.databases.section import DatabasesSection
 from relay.config.destinations import Defaults, DestinationSettings
-from relay.config.endpoints import EndpointsSection
+from relay.config.endpoints.section import EndpointsSection
 from relay.config.errors import KeyProblem, Origin
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.resolve import (
@@ -30,7 +30,7 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
-from relay.model.endpoint import PREFIX, EndpointPolicy
+from relay.model.endpoints import PREFIX, EndpointPolicy
 from relay.model.portal import PortalPolicy
 from relay.model.wake import WakeAddress
 from relay.rules.grace_period import SETTLE_MARGIN_S, StopTimes, stop_times

@@ -1,13 +1,17 @@
-"""The statements of `sql/`. Each is known by the name of its file, and lies in the folder of its subject."""
+"""The statements of the whole package. Each is a file `NAME.sql`, and is known by that name in whichever folder."""
 
-from collections.abc import Mapping
-from importlib.resources import files
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 Parameters = Mapping[str, object]
 
-SQL = {
-    file.name.removesuffix(".sql"): file.read_bytes()
-    for subject in (files("relay.database") / "sql").iterdir()
-    if subject.is_dir()
-    for file in subject.iterdir()
-}
+_PACKAGE = Path(__file__).parents[1]
+_FOLDERS = ("database/sql", "engine", "discards", "endpoints", "databases", "captures", "replay")
+
+
+def _files() -> Iterator[Path]:
+    for folder in _FOLDERS:
+        yield from (_PACKAGE / folder).rglob("*.sql")
+
+
+SQL = {file.stem: file.read_bytes() for file in _files()}

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
+from relay.demo.endpoints.report import UNLUCKY
+from relay.demo.endpoints.report import Summary as TenantsSummary
 from relay.demo.report import Latency, Summary
-from relay.demo.tenants.report import UNLUCKY
-from relay.demo.tenants.report import Summary as TenantsSummary
 
 _BROKEN = "The relay broke its promise: see the lines that end in WRONG."
 

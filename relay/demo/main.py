@@ -10,11 +10,11 @@ import psycopg
 from psycopg.rows import TupleRow
 
 from relay.demo.ending import ending
+from relay.demo.endpoints.report import Summary as TenantsSummary
+from relay.demo.endpoints.story import Story
 from relay.demo.fleet import LEASE_S, Fleet, configuration
 from relay.demo.producer import Producer, open_shop
 from relay.demo.report import Row, Summary, Tally, job_states
-from relay.demo.tenants.report import Summary as TenantsSummary
-from relay.demo.tenants.story import Story
 from relay.demo.view import View, open_view
 from relay.local.postgres import Postgres, unset_libpq_variables
 from relay.local.sandbox import Sandbox
@@ -39,7 +39,7 @@ def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT
 
     0: nothing lost, no job out of order, every signature verified, and only the poisoned job dead. 1: a promise was
     broken. 130: interrupted. With `json` the last line is the summary as a JSON object. Raises RelayError.
-    With `tenants` it tells the story of `relay.demo.tenants` instead.
+    With `tenants` it tells the story of `relay.demo.endpoints` instead.
     """
     # A script's background job inherits SIGINT as ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -6,21 +6,23 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
 from relay.database.schema.migration import Comparison, judge, known_migrations
 from relay.database.schema.problems import add_problems
-from relay.database.store import marks
-from relay.database.store.clock import Clock
-from relay.database.store.fingerprints import FINGERPRINTS, disagreements
-from relay.database.store.rows import as_jsonb
+from relay.endpoints.counts import Census
+from relay.endpoints.summary import census_statement, corrected_census
+from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
+from relay.engine.settle.store import as_jsonb
+from relay.engine.vacuum import marks
+from relay.engine.vacuum.positions import DEAD_ROWS
 from relay.maintenance.counting import current_count
 from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.marks import Listing, Mark
 from relay.operator.status.backlog import Count
-from relay.operator.status.endpoint_summary import census_statement, corrected_census
 from relay.operator.status.snapshot import (
     DestinationStatus,
     WaitingLane,
@@ -32,10 +34,8 @@ from relay.operator.status.snapshot import (
     what_to_count,
 )
 from relay.operator.status.vacuum import vacuum_holder
+from relay.rules.cooldown import Cooldown
 from relay.rules.diagnosis.backlog import Counted, Held
-from relay.rules.diagnosis.endpoint_counts import Census
-from relay.rules.scans.cooldown import Cooldown
-from relay.rules.scans.marks import DEAD_ROWS
 from relay.slices import slices
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
@@ -64,7 +64,7 @@ class Sampler:
     If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old;
     four times if only jobs of endpoints wait.
 
-    Samples are also rarer while they are slow (`relay.rules.scans.cooldown`). While vacuum is held back, each sample
+    Samples are also rarer while they are slow (`relay.rules.cooldown`). While vacuum is held back, each sample
     leaves a mark, from which the next one continues.
 
     While there are jobs to count, a full count precedes the sample, as often as its duration allows.

@@ -4,9 +4,9 @@ import time
 from dataclasses import replace
 
 from relay.database.connection.pool import Transaction
-from relay.database.store import marks
+from relay.engine.vacuum import marks
+from relay.engine.vacuum.positions import FullPasses, moved, start
 from relay.model.marks import Listing, Mark
-from relay.rules.scans.marks import FullPasses, moved, start
 
 
 class Marker:

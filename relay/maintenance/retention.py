@@ -11,10 +11,10 @@ from typing import Protocol
 
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
-from relay.database.store.retention import retain_attempts, retain_dead, retain_jobs
+from relay.maintenance.deletion import retain_attempts, retain_dead, retain_jobs
 from relay.model.claim import Deleted
 from relay.model.served import ServedDestinations
-from relay.rules.scans.cooldown import rest_s
+from relay.rules.cooldown import rest_s
 from relay.telemetry import event
 
 # While there is nothing to delete, the pause is this many times `sweep_s`.

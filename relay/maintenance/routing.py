@@ -5,7 +5,7 @@ import math
 import time
 
 from relay.database.connection.pool import Database
-from relay.database.store.wake import wake
+from relay.database.wake import wake
 from relay.telemetry import event
 
 # Each job can become one row for each subscriber of its topic.

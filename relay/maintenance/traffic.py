@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from itertools import zip_longest
 
 from relay.database.connection.pool import Transaction
-from relay.database.store.rows import as_jsonb
+from relay.engine.settle.store import as_jsonb
 from relay.model.discard import DISCARD_REASONS
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.slices import slices
 from relay.telemetry.tally import Counts, Tally
 

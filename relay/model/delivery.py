@@ -19,7 +19,7 @@ JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"
 Token = tuple[int, int, str]
 # Identifies one job: (id, idempotency_key, database).
 Key = tuple[int, str, str]
-#: What an attempt says about its destination; see `relay.rules.flow.flow_control.signal`.
+#: What an attempt says about its destination; see `relay.engine.flow.flow_control.signal`.
 Signal = Literal["success", "error", "failure", "outage", "neutral", "shortage"]
 
 
@@ -58,7 +58,7 @@ class Job:
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
     `database` is the name of its database, and empty if there is a single one. An `extra` attempt is one that sifts;
-    see `relay.rules.flow.flow_control`.
+    see `relay.engine.flow.flow_control`.
     """
 
     id: int
@@ -181,7 +181,7 @@ class Failure:
 
 @_value
 class Health:
-    """What an attempt says about this `version` of an endpoint; see `relay.rules.outcomes.endpoint_attempt`.
+    """What an attempt says about this `version` of an endpoint; see `relay.endpoints.outcome`.
 
     It has `erred` if it has answered, but failed the job, and it `reopens` if it has answered while it was probing.
     `learned` is the replica's limit for it, if there is one.

@@ -1,4 +1,4 @@
-"""The values with which a reader skips dead index entries while vacuum is held back; see `relay.rules.scans.marks`."""
+"""The values with which a reader skips dead index entries while vacuum is held back; see `relay.engine.vacuum.positions`."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

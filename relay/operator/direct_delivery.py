@@ -5,11 +5,11 @@ import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from relay.endpoints.outcome import concealed
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer, Delivered, ErrorClass, Job, Outcome, Result
 from relay.model.destination import Destination, RequestForm
 from relay.rules.outcomes.classify import classify
-from relay.rules.outcomes.endpoint_attempt import concealed
 from relay.rules.outcomes.redact import credentials
 from relay.rules.outcomes.response_body import kept_body
 from relay.rules.requests.headers import headers

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from relay.model.delivery import Failure, Job, Settlement
-from relay.model.endpoint import is_endpoint
+from relay.model.endpoints import is_endpoint
 from relay.telemetry import event
 
 # A failure is logged once nothing was delivered for so long. So one among deliveries gets no line, and the first

@@ -10,16 +10,16 @@ from collections.abc import AsyncIterator
 from functools import partial
 
 from relay.config import Settings
-from relay.config.keyring import Keyring
+from relay.config.endpoints.keyring import Keyring
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import Database
+from relay.databases.directory import Directory
+from relay.databases.handover import Handover
+from relay.databases.list_faults import ListFaults
+from relay.databases.pools import Pools
 from relay.errors import ConfigError, RelayError
-from relay.operator.databases import Directory
 from relay.operator.endpoints.portal_links import forget_sessions
-from relay.operator.several.pools import Pools
-from relay.runtime.handover import Handover
-from relay.runtime.list_faults import ListFaults
 from relay.runtime.startup import log_token_faults, open_pool, usable_schema
 from relay.tasks import running
 from relay.telemetry import event

@@ -9,18 +9,18 @@ from typing import NamedTuple
 
 from relay.config import Settings
 from relay.config.sections import RetentionSection
+from relay.databases.directory import Directory
+from relay.databases.shared_dispatcher import Junction
+from relay.endpoints.tenant_slots import TenantSlots
+from relay.engine.claim.notify_lock import NotifyLocks
+from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.flow.fair_slots import FairSlots
+from relay.engine.loop_set import Loops
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.operator.databases import Directory
-from relay.pipeline.claim.notify_lock import NotifyLocks
-from relay.pipeline.junction import Junction
-from relay.pipeline.payloads import PayloadBudget
-from relay.pipeline.slots import SharedSlots
 from relay.rules.diagnosis.replica_findings import OwnFindings
-from relay.rules.flow.fair_slots import FairSlots
-from relay.rules.flow.tenant_slots import TenantSlots
 from relay.runtime.failure_log import FailureLog
-from relay.runtime.loops import Loops
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
 

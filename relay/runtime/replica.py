@@ -11,15 +11,15 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from relay.config import Settings
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
+from relay.databases.handover import Handover
+from relay.engine.loops import Loop
+from relay.model.databases import Rest, Sighting
 from relay.model.destination import Destination
 from relay.model.loop import LoopName
-from relay.model.sleep import Rest, Sighting
-from relay.runtime.handover import Handover
-from relay.runtime.loop import Loop
-from relay.runtime.outbox.registry import report_differences
+from relay.runtime.databases.served import ServedDatabase, Terms
+from relay.runtime.databases.served_list import ServedDatabases
 from relay.runtime.process import Process
-from relay.runtime.serving.database import ServedDatabase, Terms
-from relay.runtime.serving.databases import ServedDatabases
+from relay.runtime.registry import report_differences
 from relay.runtime.sources import sources
 from relay.runtime.startup import STARTUP_S, open_pool, retried, usable_schema
 from relay.tasks import cancel

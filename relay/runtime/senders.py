@@ -5,11 +5,11 @@ import logging
 from collections.abc import AsyncIterator, Iterator
 from typing import Self
 
-from relay.http.senders.endpoint_sender import EndpointSender
-from relay.http.senders.proxied_sender import sender_for
+from relay.http.endpoints.proxied_sender import sender_for
+from relay.http.endpoints.sender import EndpointSender
 from relay.http.senders.sender import Sender
-from relay.model.endpoint import EndpointPolicy, ProxyFault
-from relay.rules.flow.connection_budget import ConnectionBudget
+from relay.model.endpoints import EndpointPolicy, ProxyFault
+from relay.rules.connection_budget import ConnectionBudget
 from relay.telemetry import event
 from relay.telemetry.sources import Connections
 

@@ -10,8 +10,8 @@ import time
 from collections.abc import Collection
 
 from relay.database.connection.faults import ERRORS
-from relay.pipeline.settle import Settler
-from relay.runtime.outbox.outbox import Outbox
+from relay.engine.settle.settler import Settler
+from relay.runtime.outbox import Outbox
 from relay.runtime.process import Process
 from relay.tasks import cancel, race
 from relay.telemetry import event

@@ -5,13 +5,13 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TypeVar, get_args
 
+from relay.engine.loop_set import Loops
+from relay.model.databases import Rest
 from relay.model.loop import LoopName
-from relay.model.sleep import Rest
-from relay.runtime.loops import Loops
-from relay.runtime.outbox.outbox import Outbox
+from relay.runtime.databases.served import Condition, ServedDatabase
+from relay.runtime.databases.served_list import ServedDatabases
+from relay.runtime.outbox import Outbox
 from relay.runtime.process import Process
-from relay.runtime.serving.database import Condition, ServedDatabase
-from relay.runtime.serving.databases import ServedDatabases
 from relay.telemetry.sources import ListSources, OutboxSources, Sources
 
 T = TypeVar("T")

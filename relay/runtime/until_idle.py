@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 from relay.config import Settings
-from relay.rules.databases.lifecycle import Refusal
-from relay.rules.flow.fleet_rate_limit import first_request_s
+from relay.databases.lifecycle import Refusal
+from relay.engine.flow.fleet_rate_limit import first_request_s
+from relay.runtime.databases.served import ServedDatabase
 from relay.runtime.replica import Replica
-from relay.runtime.serving.database import ServedDatabase
 from relay.telemetry import event
 
 Ending = Literal["idle", "time_limit", "signal"]

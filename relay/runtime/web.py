@@ -12,7 +12,8 @@ from relay.runtime.replica import Replica
 from relay.runtime.startup import open_pool
 from relay.telemetry import event, prometheus
 from relay.telemetry.series import Series
-from relay.web import health, metrics, server, wake
+from relay.web import databases as wake
+from relay.web import health, metrics, server
 
 
 @contextlib.asynccontextmanager

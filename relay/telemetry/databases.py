@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable, Iterator, Mapping
 
-from relay.model.sleep import Rest
+from relay.model.databases import Rest
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
 from relay.telemetry.sources import OutboxSources
 from relay.telemetry.tally import Buckets

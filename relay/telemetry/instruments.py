@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from relay import __version__
-from relay.model.sleep import Rest
+from relay.model.databases import Rest
 from relay.telemetry.log import STREAM
 from relay.telemetry.sources import Connections, ListSources, OutboxSources, Slots, Sources
 from relay.telemetry.tally import Buckets, Counts, Tally

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from relay.model.databases import Rest
 from relay.model.destination import Learned
-from relay.model.sleep import Rest
 from relay.telemetry.tally import Gauge, Tally
 
 

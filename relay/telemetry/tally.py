@@ -14,7 +14,7 @@ from typing import NamedTuple
 from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import ErrorClass, Job, Settlement
 from relay.model.discard import DISCARD_REASONS, Discarded
-from relay.model.endpoint import is_endpoint
+from relay.model.endpoints import is_endpoint
 from relay.rules.requests.headers import valid_traceparent
 
 # outbox.traffic has the same buckets, and its statements their number.

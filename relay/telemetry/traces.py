@@ -37,7 +37,7 @@ from relay import __version__
 from relay.model.delivery import Answer, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
-from relay.model.endpoint import is_endpoint
+from relay.model.endpoints import is_endpoint
 from relay.rules.requests.headers import valid_traceparent, valid_tracestate
 from relay.rules.requests.method_and_path import form_of
 from relay.telemetry.log import DATABASE

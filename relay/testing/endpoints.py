@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
-from relay.config.endpoints import EndpointsSection
+from relay.config.endpoints.section import EndpointsSection
 from relay.errors import RelayError
 
 #: The topics of the catalogue, or keys of the section `endpoints`. If it is empty, there are no endpoints.

@@ -19,7 +19,7 @@ from relay.errors import RelayError
 from relay.local.listen import Behaviour, Listener, refusal
 from relay.local.received import VALID, Received, number
 from relay.local.sandbox import Sandbox
-from relay.model.capture import FAULT_DESTINATION
+from relay.model.captures import FAULT_DESTINATION
 from relay.model.delivery import Answer
 from relay.rules.matching.discard import described
 from relay.rules.requests.method_and_path import with_path

@@ -35,7 +35,7 @@ _FAULTS: Mapping[str, str] = {
 
 
 class LoopState(Protocol):
-    """The part of `relay.runtime.loop.Loop` that health reads."""
+    """The part of `relay.engine.loops.Loop` that health reads."""
 
     name: str
     succeeded_s: float

@@ -5,9 +5,9 @@ import time
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.search import WIDEST
+from relay.engine.claim.store import Store
 from relay.model.delivery import Settlement
-from relay.pipeline.claim.search import WIDEST
 from tests.bench.rig import NAME, Rig
 from tests.integration.database.claimer import SlotClaimer
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
+from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
-from relay.pipeline.dispatch import CHAIN_LIMIT
 from tests.bench.bare import with_sender
 from tests.bench.rig import NAME, Rig
 

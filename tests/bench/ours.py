@@ -19,7 +19,7 @@ import psycopg
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.database.store.retention import retain_jobs
+from relay.maintenance.deletion import retain_jobs
 from tests.bench.peers.verbs import Job, Put, obey
 from tests.bench.rig import NAME
 

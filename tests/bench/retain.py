@@ -18,10 +18,10 @@ from contextlib import closing
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.database.store import rows
-from relay.database.store.jobs import Store
-from relay.database.store.retention import retain_jobs
+from relay.engine.claim.store import Store
+from relay.engine.settle import store as rows
 from relay.local.sandbox import Sandbox
+from relay.maintenance.deletion import retain_jobs
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
 from relay.operator.bulk.dead_letters import BEHIND_CAP

@@ -17,7 +17,7 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import Sandbox
-from relay.operator.capture.snapshot import BACKLOG
+from relay.operator.captures.snapshot import BACKLOG
 from tests.bench.rig import ENVIRONMENT, NAME, Rig, arrived
 from tests.support.postgres import Postgres
 

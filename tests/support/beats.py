@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from relay.rules.flow.fleet_rate_limit import BEAT_S
+from relay.engine.flow.fleet_rate_limit import BEAT_S
 from relay.tasks import running
 from tests.support.databases import run
 

@@ -41,7 +41,7 @@ if getattr(section, "identity", None):
     from relay.database.connection.identity import connect_blocking as connect
 # The image of a release before 1.1.0 has neither this section nor that module.
 if hasattr(settings, "databases") and settings.databases.is_present:
-    from relay.operator.databases import Directory
+    from relay.databases.directory import Directory
 
     directory = Directory(lambda: settings)
     asyncio.run(directory.refresh())

@@ -96,7 +96,7 @@ deadline = time.monotonic() + int(wait_s)
 members, faults = {"": settings.database}, []
 # The image of a release before 1.1.0 has neither this section nor that module.
 if hasattr(settings, "databases") and settings.databases.is_present:
-    from relay.operator.databases import Directory
+    from relay.databases.directory import Directory
 
     directory = Directory(lambda: settings)
     asyncio.run(directory.refresh())

@@ -21,7 +21,7 @@ from relay.database.schema.upgrade import (
 )
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
-from relay.model.capture import FAULT_DESTINATION
+from relay.model.captures import FAULT_DESTINATION
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 

@@ -2,10 +2,10 @@
 
 from psycopg import errors, sql
 
+from relay.database.schema.citus_cluster import COORDINATOR
 from relay.database.schema.migrator import Migrator
 from relay.database.schema.preflight import Preflight
 from relay.errors import SchemaError
-from relay.rules.diagnosis.citus import COORDINATOR
 
 DISTRIBUTED = (
     "Citus manages outbox.{table}, but the order and the locks of jobs need ordinary tables on one node: "

@@ -19,7 +19,7 @@ from relay.database.schema.apply import LOCK_TIMEOUT_S, apply_all, retried
 from relay.database.schema.blockers import blockers_reported
 from relay.database.schema.citus import confine_to_node, refuse_citus
 from relay.database.schema.collisions import refuse_collisions
-from relay.database.schema.endpoint_setup import build_limits, missing_indexes, set_up_endpoints
+from relay.database.schema.endpoints import build_limits, missing_indexes, set_up_endpoints
 from relay.database.schema.migration import Comparison, Migration, judge, migrations
 from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
 from relay.database.schema.ownership import repair_ownership
@@ -46,7 +46,7 @@ async def migrate(
 ) -> list[str]:
     """Applies the missing migrations and returns their names. `tell` gets a line for each result and for each wait.
 
-    With `endpoints` it also builds what only endpoints need; see `relay.database.schema.endpoint_setup`.
+    With `endpoints` it also builds what only endpoints need; see `relay.database.schema.endpoints`.
 
     An installation gets the relay's roles if they exist or can be created, unless `roles` is False. One that has begun
     without them gets them only if `roles` is True.

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from relay.errors import ShortageError, UnsentError
+from relay.http.auth.token_refusals import Refusals
 from relay.http.resources.cpu_wait import Wait
 from relay.model.delivery import ErrorClass, Fault
 from relay.rules.access import token_renewal
-from relay.rules.access.token_refusals import Refusals
 
 _T = TypeVar("_T")
 _T_co = TypeVar("_T_co", covariant=True)

@@ -5,7 +5,7 @@ from collections import OrderedDict
 from collections.abc import Iterator
 
 from relay.http.connections.connection import Connection
-from relay.rules.flow.connection_budget import extra_sockets
+from relay.rules.connection_budget import extra_sockets
 
 
 class Pool:

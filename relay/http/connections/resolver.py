@@ -11,7 +11,7 @@ from typing import Literal
 from relay.errors import ShortageError
 from relay.http.resources.shortage import raise_if_short, require_descriptor
 from relay.http.resources.threads import Threads
-from relay.rules.flow.token_bucket import TokenBucket
+from relay.rules.token_bucket import TokenBucket
 
 _Ending = Literal["found", "failed", "refused"]
 

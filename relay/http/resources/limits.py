@@ -6,7 +6,7 @@ import resource
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
-from relay.rules.flow.connection_budget import ConnectionBudget, connection_budget
+from relay.rules.connection_budget import ConnectionBudget, connection_budget
 
 
 def obtain_budget(setting: int | None, *, pool_size: int, endpoints: bool = False) -> ConnectionBudget:

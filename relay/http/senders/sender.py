@@ -25,7 +25,7 @@ from relay.http.transport import Transport, opening
 from relay.model.codes import timed_out
 from relay.model.delivery import ErrorClass, Fault, Result
 from relay.model.destination import Destination, RequestForm, Tls
-from relay.rules.flow.connection_budget import MOST
+from relay.rules.connection_budget import MOST
 from relay.rules.requests.method_and_path import PLAIN, with_path
 
 Route = tuple[str, Tls, str | None, str | tuple[str, ...], float]

@@ -11,9 +11,9 @@ from typing import Any, TypeVar
 
 from relay.errors import ShortageError, UnsentError
 from relay.http.resources.cpu_wait import Wait
+from relay.http.tls.handshake_pace import HandshakePace
+from relay.http.tls.round_robin import Turns
 from relay.http.tls.sessions import Sessions
-from relay.rules.flow.handshake_pace import HandshakePace
-from relay.rules.flow.round_robin import Turns
 
 _T = TypeVar("_T")
 

@@ -7,18 +7,18 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, TypedDict, cast
 
+from relay.database.bisect import Apply, bisect
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
-from relay.database.store import lanes
-from relay.database.store.bisect import Apply, bisect
-from relay.database.store.rows import as_jsonb
-from relay.database.store.wake import wake
+from relay.database.wake import wake
+from relay.engine.settle import lanes
+from relay.engine.settle.store import as_jsonb
 from relay.errors import StoppedError
 from relay.operator.bulk.counting import Alike, Rule, count_selected, foreseen
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk
+from relay.operator.operations.report import Report, explain
+from relay.operator.operations.summary import JobSummary
 from relay.operator.progress import Progress, estimated_jobs, unobserved
-from relay.rules.operations.report import Report, explain
-from relay.rules.operations.summary import JobSummary
 
 _BATCH = 100
 

@@ -6,10 +6,10 @@ from typing import Unpack
 from relay.database.statements import Parameters
 from relay.operator.bulk.batches import Bulk, How, discard_jobs
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk, reads_by_tenant, tenant_walk, walk_of
-from relay.operator.status.backfills import being_backfilled
-from relay.rules.operations.cancel import CANCELLABLE, cancellable
-from relay.rules.operations.report import Report
-from relay.rules.operations.summary import JobSummary
+from relay.operator.operations.cancel import CANCELLABLE, cancellable
+from relay.operator.operations.report import Report
+from relay.operator.operations.summary import JobSummary
+from relay.replay.backfills import being_backfilled
 
 # The count of running jobs stops here; see count_running.sql.
 _RUNNING_CAP = 1_000

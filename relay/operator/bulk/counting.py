@@ -6,9 +6,9 @@ from typing import Any, NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.model.delivery import LARGEST_ID
+from relay.operator.operations.report import Report, explain
+from relay.operator.operations.summary import JobSummary
 from relay.operator.progress import Progress, estimated_jobs
-from relay.rules.operations.report import Report, explain
-from relay.rules.operations.summary import JobSummary
 
 #: Returns those of some jobs that may be changed, and counts the others in the report as refused.
 Rule = Callable[[Report, Sequence[JobSummary]], list[JobSummary]]

@@ -6,10 +6,10 @@ from functools import partial
 from typing import Unpack
 
 from relay.database.statements import Parameters
+from relay.endpoints.labels import labelled
 from relay.errors import RelayError
 from relay.operator.bulk.batches import Bulk, How, discard_jobs, make_due
 from relay.operator.bulk.counting import ANY
-from relay.operator.jobs.endpoint_labels import labelled
 from relay.operator.jobs.selection import (
     IndexPosition,
     Selection,
@@ -20,9 +20,9 @@ from relay.operator.jobs.selection import (
     walk_of,
 )
 from relay.operator.jobs.single import JobDetails, Jobs
-from relay.rules.operations.redrive import accepted
-from relay.rules.operations.report import Report
-from relay.rules.operations.summary import JobSummary
+from relay.operator.operations.redrive import accepted
+from relay.operator.operations.report import Report
+from relay.operator.operations.summary import JobSummary
 from relay.text.times import TimeRange
 
 # The count of jobs behind a dead letter stops here; see behind.sql.

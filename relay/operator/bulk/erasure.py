@@ -5,13 +5,13 @@ from functools import partial
 from typing import Unpack
 
 from relay.database.statements import Parameters
-from relay.database.store import lanes
+from relay.engine.settle import lanes
 from relay.operator.bulk.batches import Bulk, Changed, How
 from relay.operator.bulk.counting import ANY
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk, of_entity, reads_by_entity, walk_of
-from relay.rules.operations.erase import erasable
-from relay.rules.operations.report import Report
-from relay.rules.operations.summary import JobSummary
+from relay.operator.operations.erase import erasable
+from relay.operator.operations.report import Report
+from relay.operator.operations.summary import JobSummary
 
 # How many rows one statement scans.
 _WIDTH = 10_000

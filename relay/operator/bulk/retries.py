@@ -7,12 +7,12 @@ from typing import Unpack
 
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.model.endpoint import is_endpoint
+from relay.model.endpoints import is_endpoint
 from relay.operator.bulk.batches import Bulk, Changed, How, make_due
 from relay.operator.jobs.selection import WIDTH, IndexPosition, Selection, Walk, reads_by_tenant, tenant_walk, walk_of
-from relay.rules.operations.report import Report
-from relay.rules.operations.retry import leave_waiting, retryable, waits_for_retry
-from relay.rules.operations.summary import JobSummary
+from relay.operator.operations.report import Report
+from relay.operator.operations.retry import leave_waiting, retryable, waits_for_retry
+from relay.operator.operations.summary import JobSummary
 
 # How many endpoints one transaction locks.
 _PROBES = 100

@@ -5,14 +5,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
-from relay.database.store.bisect import bisect
-from relay.database.store.wake import wake
+from relay.database.wake import wake
 from relay.errors import RelayError, StoppedError
-from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.progress import Progress, unobserved
-from relay.operator.status.backfills import Backfill
 from relay.operator.status.backlog import MOST
+from relay.replay.backfills import Backfill
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
 _WIDTH = 100

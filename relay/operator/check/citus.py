@@ -7,8 +7,8 @@ from relay.config import Settings
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import ERRORS, PRIVILEGE_MISSING, SCHEMA_MISSING, raise_if_cancelled
 from relay.database.connection.pool import Database
-from relay.operator.check.verdict import Verdict
-from relay.rules.diagnosis.citus import COORDINATOR, Cluster, Node, Served, Writer, judge
+from relay.database.schema.citus_cluster import COORDINATOR, Cluster, Node, Served, Writer, judge
+from relay.operator.verdict import Verdict
 
 
 @dataclass(frozen=True, slots=True)

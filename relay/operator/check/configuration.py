@@ -8,8 +8,8 @@ from relay.http.resources.limits import obtain_budget
 from relay.http.senders.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.model.destination import Destination, PrivateKey
-from relay.operator.check.traps import doubled_braces, filtered_events
-from relay.operator.check.verdict import Verdict
+from relay.operator.traps import doubled_braces, filtered_events
+from relay.operator.verdict import Verdict
 from relay.rules.requests.signing import public_key
 from relay.text.counts import counted
 from relay.text.times import duration

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Sequence
 
 from relay.config import Settings, database_file_faults
+from relay.database import clock
 from relay.database.connection import notifications
 from relay.database.connection.faults import PRIVILEGE_MISSING, STANDBY, UNAVAILABLE
 from relay.database.connection.pool import Database, server_name
@@ -18,14 +19,13 @@ from relay.database.schema.problems import (
 )
 from relay.database.schema.roles import ONE_LOGIN
 from relay.database.schema.unchecked import unchecked_problems
-from relay.database.store import clock
+from relay.databases.findings import unavailable
 from relay.errors import DatabaseUnavailableError
 from relay.model.destination import Destination
 from relay.operator.check.deployment import check_deployment
 from relay.operator.check.login import check_login
-from relay.operator.check.verdict import Verdict
-from relay.operator.findings.of_databases import unavailable
 from relay.operator.findings.of_outbox import of_tables
+from relay.operator.verdict import Verdict
 from relay.text.counts import counted
 
 REACHABLE = Verdict("database", "ok", "reachable")

@@ -4,18 +4,18 @@ from collections.abc import Container, Iterator, Sequence
 
 from relay.config import Settings
 from relay.database.connection.pool import Database
+from relay.endpoints import counts as endpoint_counts
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.model.finding import Code, Finding
-from relay.operator.check.captures import check_captures
+from relay.operator.captures.check import check_captures
 from relay.operator.check.findings import verdict_of, with_the_rest
-from relay.operator.check.verdict import Verdict
 from relay.operator.destinations.registry import Destinations, RegisteredDestination
 from relay.operator.endpoints import checkup
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine
-from relay.operator.status.backfills import Backfill, all_backfills
-from relay.rules.diagnosis import endpoint_counts
+from relay.operator.verdict import Verdict
+from relay.replay.backfills import Backfill, all_backfills
 
 
 async def check_deployment(

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from relay.model.finding import Code, Finding
-from relay.operator.check.verdict import Verdict
+from relay.operator.verdict import Verdict
 from relay.text.sentences import Sentence
 
 # The subject under which `relay check` prints a finding. Any other finding is printed under its code.

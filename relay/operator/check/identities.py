@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from relay.http.senders.sender import Sender
 from relay.model.destination import Destination, Identity
-from relay.operator.check.verdict import Verdict
+from relay.operator.verdict import Verdict
 from relay.text.counts import some_of
 
 

@@ -6,7 +6,7 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import NoTokenError
 from relay.database.connection.identity import servers
 from relay.model.login import PROVIDER_NAMES, IdentityDsn
-from relay.operator.check.verdict import Verdict
+from relay.operator.verdict import Verdict
 
 
 def check_login(section: DatabaseSection) -> Iterator[Verdict]:

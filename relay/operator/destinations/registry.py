@@ -7,21 +7,21 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
+from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.database.store.bisect import bisect
-from relay.database.store.rows import as_jsonb
-from relay.database.store.wake import wake
+from relay.database.wake import wake
+from relay.databases.sleep_status import asleep, is_visited, visited_every_s
+from relay.engine.settle.store import as_jsonb
 from relay.errors import RelayError, UnknownDestinationError
 from relay.model.destination import Destination
-from relay.model.endpoint import EndpointPolicy, is_endpoint
+from relay.model.endpoints import EndpointPolicy, is_endpoint
 from relay.model.notification import Command
 from relay.operator.destinations.remaining_jobs import Inherited, Remaining, remaining
 from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
 from relay.operator.endpoints.oversight import tenant_of
-from relay.operator.status.backfills import being_backfilled
-from relay.operator.status.sleep import asleep, is_visited, visited_every_s
 from relay.operator.status.snapshot import Forecast, Status, forecast, status
+from relay.replay.backfills import being_backfilled
 from relay.rules.matching.discard import rules_of
 from relay.text.escaping import escaped
 

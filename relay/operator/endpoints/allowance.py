@@ -4,8 +4,8 @@ from typing import Literal
 
 from relay.database.connection.pool import Transaction
 from relay.database.row import Row
+from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError
-from relay.operator.endpoints.scope import Scope
 from relay.text.counts import counted
 from relay.text.times import duration
 

@@ -1,9 +1,9 @@
 """Reads the catalogue of topics, and writes it for `relay sync`, which also enables endpoints."""
 
 from relay.database.connection.pool import Database
-from relay.database.store.rows import as_jsonb
+from relay.engine.settle.store import as_jsonb
 from relay.errors import RelayError
-from relay.model.endpoint import CatalogueTopic, EndpointPolicy
+from relay.model.endpoints import CatalogueTopic, EndpointPolicy
 from relay.rules.matching.topics import patterns_of
 from relay.text.escaping import escaped
 

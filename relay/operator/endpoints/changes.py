@@ -8,15 +8,16 @@ so they never reach PostgreSQL in clear.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from relay.config.endpoint_input import checked_filter, checked_headers, checked_secret, checked_url
-from relay.database.store.rows import as_jsonb
-from relay.database.store.wake import wake
+from relay.database.wake import wake
+from relay.endpoints import sealing
+from relay.endpoints.destination import origin_of
+from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
+from relay.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
+from relay.engine.settle.store import as_jsonb
 from relay.errors import InvalidFieldError
-from relay.model.endpoint import Credentials, EndpointState, EndpointWarning, SigningSecret
-from relay.operator.endpoints import allowance, retrying, sealing, viewing
-from relay.operator.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
+from relay.model.endpoints import Credentials, EndpointState, EndpointWarning, SigningSecret
+from relay.operator.endpoints import allowance, retrying, viewing
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.requests.endpoint_destination import origin_of
 
 #: As `Fields.filter`, this removes the filter.
 NO_FILTER = "null"

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import Literal
 
-from relay.config.keyring import Keyring
+from relay.config.endpoints.keyring import Keyring
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from relay.operator.endpoints import catalogue
 from relay.text.counts import counted
 

@@ -9,10 +9,10 @@ from typing import Literal, NamedTuple, cast, get_args
 
 from relay.database.row import Row
 from relay.database.statements import Parameters
+from relay.endpoints.scope import Scope, check_text
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.delivery import LARGEST_ID
 from relay.model.job_state import EarlierDelivery
-from relay.operator.endpoints.scope import Scope, check_text
 from relay.operator.jobs.single import DELIVERIES, readable
 from relay.rules.backoff import schedule_s
 from relay.text.times import LATEST

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 
 #: How many jobs of an endpoint are counted, and how many of the tenant are scanned for them.
 MOST = 100

@@ -7,10 +7,10 @@ from typing import Literal
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
+from relay.endpoints.scope import Scope, check_text, is_name
 from relay.errors import InvalidFieldError, NotFoundError
-from relay.model.endpoint import EndpointState
+from relay.model.endpoints import EndpointState
 from relay.operator.endpoints import viewing
-from relay.operator.endpoints.scope import Scope, check_text, is_name
 from relay.operator.endpoints.viewing import Endpoint
 from relay.operator.status.snapshot import share
 from relay.text.sentences import worded

@@ -9,10 +9,10 @@ from relay.config.portal import checked_return_url
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
-from relay.database.store.rows import as_jsonb
+from relay.endpoints.scope import check_tenant, check_text
+from relay.engine.settle.store import as_jsonb
 from relay.errors import InvalidFieldError
 from relay.model.portal import THEMES, Look, PortalPolicy
-from relay.operator.endpoints.scope import check_tenant, check_text
 
 #: How long a row outlasts its session, so that a page which was left open still leads to its link's `return_url`.
 REMEMBERED_S = 86_400.0

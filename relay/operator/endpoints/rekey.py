@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, replace
 
-from relay.config.keyring import Keyring, Sealed
+from relay.config.endpoints.keyring import Keyring, Sealed
 from relay.database.connection.pool import Database
-from relay.database.store.rows import as_jsonb
+from relay.engine.settle.store import as_jsonb
 from relay.errors import UnreadableCredentialsError
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from relay.operator.progress import Progress, unobserved
 
 #: How many endpoints one transaction scans.

@@ -9,13 +9,13 @@ from datetime import datetime, timedelta
 from typing import cast
 
 from relay.database.connection.pool import Transaction
-from relay.database.store import lanes
-from relay.database.store.refusals import translated
-from relay.database.store.wake import wake
+from relay.database.schema.refusals import translated
+from relay.database.wake import wake
+from relay.endpoints.scope import Scope
+from relay.engine.settle import lanes
 from relay.errors import NotFoundError, RelayError
 from relay.operator.endpoints import allowance
 from relay.operator.endpoints.history import EndpointJob, as_time, find_job, position
-from relay.operator.endpoints.scope import Scope
 
 #: How many jobs one bulk resend makes due, and how many dead jobs it scans for them.
 MOST = 500

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from relay.database.connection.pool import Transaction
-from relay.database.store.wake import wake
+from relay.database.wake import wake
+from relay.endpoints import backlog
+from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, NotFoundError, RelayError
-from relay.operator.endpoints import allowance, backlog
+from relay.operator.endpoints import allowance
 from relay.operator.endpoints.history import EndpointJob, find_job
-from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.waiting import front_of_lane
 
 

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
-from relay.config.endpoint_input import checked_secret
+from relay.endpoints import sealing
+from relay.endpoints.input import checked_secret
+from relay.endpoints.scope import Scope, check_text
 from relay.errors import InvalidFieldError, RelayError
-from relay.model.endpoint import SigningSecret
-from relay.operator.endpoints import sealing
-from relay.operator.endpoints.scope import Scope, check_text
+from relay.model.endpoints import SigningSecret
 
 #: How many earlier secrets sign beside the current one. Each adds a signature to every request.
 MOST_PREVIOUS = 4

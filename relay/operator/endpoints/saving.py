@@ -4,12 +4,12 @@ import asyncio
 from dataclasses import dataclass, fields, replace
 
 from relay.config.url import host
+from relay.endpoints.scope import Scope
 from relay.errors import ShortageError
 from relay.http.connections.resolver import Resolver
-from relay.model.endpoint import EndpointPolicy, EndpointWarning
+from relay.model.endpoints import EndpointPolicy, EndpointWarning
 from relay.operator.endpoints import changes, viewing
 from relay.operator.endpoints.changes import Added, Fields
-from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.access.egress import is_address, is_documentation_name, refusal
 

@@ -6,14 +6,14 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Literal, TypeVar
 
-from relay.config.endpoint_input import checked_filter, shown_filter
+from relay.endpoints import explanation as endpoint_explanation
+from relay.endpoints import sealing
+from relay.endpoints.input import checked_filter, shown_filter
+from relay.endpoints.rows import EndpointRow, endpoint_rows
+from relay.endpoints.scope import Scope, is_name, no_such_endpoint
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.destination import Learned
-from relay.model.endpoint import Credentials, EndpointState
-from relay.operator.endpoints import sealing
-from relay.operator.endpoints.scope import Scope, is_name, no_such_endpoint
-from relay.operator.jobs.endpoint_rows import EndpointRow, endpoint_rows
-from relay.rules.diagnosis import endpoint_explanation
+from relay.model.endpoints import Credentials, EndpointState
 from relay.text.json_text import read_json
 
 #: The counts of an endpoint's jobs stop here.

@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
+from relay.endpoints.scope import Scope
 from relay.operator.endpoints.history import EndpointJob, find_jobs
-from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.viewing import Endpoint
 
 #: How many entities or jobs are returned, and where counting the jobs behind one stops.

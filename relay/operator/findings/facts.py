@@ -7,7 +7,7 @@ from typing import Self
 
 from relay.config import Settings
 from relay.config.destinations import DestinationSettings
-from relay.model.capture import Capture
+from relay.model.captures import Capture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.rules.diagnosis.backlog import Counted

@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from datetime import datetime
 
-from relay.model.capture import FAULT_DESTINATION
+from relay.engine.flow.fleet_rate_limit import ALIVE_S, first_request_s
+from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
 from relay.operator.findings.facts import Facts, FailingTopics, NamedJobs
+from relay.operator.ping_advice import remedy_for
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, obstacle
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
-from relay.rules.diagnosis.ping_advice import remedy_for
-from relay.rules.flow.fleet_rate_limit import ALIVE_S, first_request_s
 from relay.text.commands import shell_word
 from relay.text.counts import counted, named_topics, some_of
 from relay.text.times import duration, instant

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from relay.model.capture import FAULT_DESTINATION
+from relay.captures.listing import about_faulty_jobs
+from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
-from relay.operator.capture.listing import about_faulty_jobs
 from relay.operator.findings import of_table
 from relay.operator.findings.facts import Facts
 from relay.operator.status.snapshot import Status

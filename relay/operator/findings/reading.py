@@ -5,20 +5,20 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
+from relay.captures.listing import captures_with_faults
 from relay.database.connection.faults import PRIVILEGE_MISSING
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.schema.problems import sequence_problems, stopping_problems
 from relay.database.statements import Parameters
-from relay.database.store.rows import as_jsonb
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.databases.sleep_status import visited_every_s
+from relay.engine.settle.store import as_jsonb
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding, worst_first
-from relay.operator.capture.listing import captures_with_faults
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, FailingTopics, NamedJobs, Registration
 from relay.operator.status.backlog import Count
-from relay.operator.status.sleep import visited_every_s
 from relay.operator.status.snapshot import Status, status_and_count
 from relay.rules.diagnosis.backlog import Counted
 from relay.rules.diagnosis.destination_condition import LastError
@@ -43,7 +43,7 @@ async def examine(database: Database, expected: Expected, *, may_count: bool = F
 
 
 async def sampled_jobs(database: Database) -> frozenset[int]:
-    """Returns the hashes by which `relay.operator.findings.of_databases.copies` recognises a copy."""
+    """Returns the hashes by which `relay.databases.findings.copies` recognises a copy."""
     [rows] = await database.transact(("sampled_jobs", {}))
     return frozenset(each for (each,) in rows)
 

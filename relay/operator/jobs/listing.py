@@ -11,10 +11,10 @@ from typing import Any
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
+from relay.endpoints.labels import labelled
 from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.discard import DiscardReason
-from relay.model.endpoint import EndpointLabel
-from relay.operator.jobs.endpoint_labels import labelled
+from relay.model.endpoints import EndpointLabel
 from relay.operator.jobs.payload_search import matching_payloads
 from relay.operator.jobs.selection import IndexPosition, Selection, of_entity, reads_by_entity, reads_by_tenant
 from relay.operator.jobs.single import MOST, REACH

@@ -9,8 +9,8 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.errors import RelayError
-from relay.model.endpoint import ALL_ENDPOINTS, PREFIX
-from relay.rules.operations.summary import JobSummary
+from relay.model.endpoints import ALL_ENDPOINTS, PREFIX
+from relay.operator.operations.summary import JobSummary
 from relay.text.times import TimeRange
 
 # How many jobs one statement scans.

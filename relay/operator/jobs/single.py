@@ -9,22 +9,22 @@ from typing import TypeVar
 from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.database.store import lanes
+from relay.databases.sleep_status import asleep, unpublished
+from relay.endpoints.explanation import EndpointCondition
+from relay.endpoints.rows import endpoint_rows
+from relay.engine.settle import lanes
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.destination import Destination
-from relay.model.endpoint import PREFIX, is_endpoint
+from relay.model.endpoints import PREFIX, is_endpoint
 from relay.model.job_state import DisabledEndpoint, EarlierDelivery, FailedAttempt, Holder, JobState, LastOperation
-from relay.operator.jobs.endpoint_rows import endpoint_rows
+from relay.operator.jobs.explanation import why, why_of_endpoint
 from relay.operator.jobs.request import Content, JobRequest, request_of
 from relay.operator.jobs.timeline import Moment, timeline
+from relay.operator.operations.cancel import CANCELLABLE
 from relay.operator.status.audit_log import Operation
-from relay.operator.status.backfills import being_backfilled
-from relay.operator.status.sleep import asleep, unpublished
+from relay.replay.backfills import being_backfilled
 from relay.rules.diagnosis.destination_condition import summarise
-from relay.rules.diagnosis.endpoint_explanation import EndpointCondition
-from relay.rules.diagnosis.job_explanation import why, why_of_endpoint
-from relay.rules.operations.cancel import CANCELLABLE
 from relay.text.sentences import worded
 
 # How many rows of each index a search by key scans, and how many jobs it returns; see find.sql.

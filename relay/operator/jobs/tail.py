@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
+from relay.endpoints.labels import labelled
 from relay.model.discard import DiscardReason
-from relay.model.endpoint import EndpointLabel
-from relay.operator.jobs.endpoint_labels import labelled
+from relay.model.endpoints import EndpointLabel
 from relay.rules.matching.discard import described
 
 _POLL_S = 1.0

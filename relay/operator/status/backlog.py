@@ -10,7 +10,7 @@ from relay.database.connection.faults import TOO_SLOW
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.database.store.rows import as_jsonb
+from relay.engine.settle.store import as_jsonb
 from relay.rules.diagnosis.backlog import BUSY_FROM, Counted, Held, Point, baseline, few, remembered
 
 #: Where a count stops: twice the largest backlog that it is meant for, which leaves room for dead letters.

@@ -8,22 +8,21 @@ from typing import Literal
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.database.store import marks
-from relay.database.store.fingerprints import FINGERPRINTS, disagreements
-from relay.model.capture import FAULT_DESTINATION
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.databases.sleep_status import Asleep, asleep, unpublished
+from relay.endpoints.summary import EndpointSummary, corrected_census, summary
+from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
+from relay.engine.vacuum import marks, unfinished_jobs
+from relay.model.captures import FAULT_DESTINATION
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.model.fleet import Disagreement
 from relay.model.marks import Listing
 from relay.operator.status import backlog
 from relay.operator.status.backlog import UNROUTED, Count
-from relay.operator.status.endpoint_summary import EndpointSummary, corrected_census, summary
-from relay.operator.status.sleep import Asleep, asleep, unpublished
 from relay.operator.status.traffic import Traffic, discarded, recent
 from relay.operator.status.vacuum import VacuumHolder, vacuum_holder
 from relay.rules.diagnosis.backlog import Counted, Outlook, outlook
 from relay.rules.diagnosis.destination_condition import Condition, LastError, obstacle, summarise
-from relay.rules.scans import unfinished_jobs
 from relay.text.counts import counted
 
 # The cap of each count in status.sql: for all destinations together, and the minimum for one destination. Each counted

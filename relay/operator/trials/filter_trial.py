@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.database.store.verdicts import verdicts
+from relay.discards.verdicts import verdicts
 from relay.model.filter import Filter
 from relay.operator.jobs.listing import newest_ids
 from relay.operator.jobs.selection import Selection

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.database.store.rows import as_jsonb
+from relay.engine.settle.store import as_jsonb
 from relay.errors import ConfigError
 from relay.model.delivery import Fault, Job
 from relay.model.destination import Auth, AwsIdentity, Destination, FixedAuth, RequestForm
 from relay.operator import direct_delivery
 from relay.operator.destinations.configured import shown_url
 from relay.operator.destinations.registry import no_such_destination
-from relay.rules.diagnosis.ping_advice import advice, probe_advice
+from relay.operator.ping_advice import advice, probe_advice
 from relay.rules.outcomes.redact import credentials, redacted
 from relay.rules.requests.body import UnusableBodyError, shaped
 from relay.rules.requests.headers import headers

@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, get_args
 
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.databases import findings as of_databases
+from relay.databases.directory import Directory
+from relay.databases.fan_out import Done, Outcome
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import OF_REPLICAS, Finding, worst_first
-from relay.operator.databases import Directory
-from relay.operator.findings import of_databases
-from relay.operator.several.fan_out import Done, Outcome
 from relay.operator.status.snapshot import DestinationStatus
 from relay.text.commands import on_database
 from relay.web.admin.findings import finding_path

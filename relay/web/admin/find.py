@@ -3,8 +3,8 @@
 import contextlib
 from typing import NamedTuple
 
+from relay.endpoints.scope import is_name
 from relay.errors import NotFoundError
-from relay.operator.endpoints.scope import is_name
 from relay.web.admin.links import jobs_path
 from relay.web.admin.service import AdminService
 

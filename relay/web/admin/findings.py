@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from relay.model.capture import FAULT_DESTINATION
+from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding
 from relay.operator.destinations.configured import DestinationView
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path

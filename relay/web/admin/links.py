@@ -2,7 +2,7 @@
 
 from urllib.parse import urlencode
 
-from relay.model.endpoint import ALL_ENDPOINTS
+from relay.model.endpoints import ALL_ENDPOINTS
 
 
 def jobs_path(**filters: str | None) -> str:

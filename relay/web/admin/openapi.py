@@ -9,11 +9,11 @@ import yaml
 from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
+from relay.captures.listing import CaptureList
 from relay.config.yaml_parser import LOADER
+from relay.endpoints.erasure import ErasedTenant
 from relay.operator.bulk.route import Routed
-from relay.operator.capture.listing import CaptureList
 from relay.operator.endpoints.changes import Added, Deleted
-from relay.operator.endpoints.erasure import ErasedTenant
 from relay.operator.endpoints.history import EndpointJobDetails, EndpointJobPage
 from relay.operator.endpoints.outcomes import TenantOutcomes
 from relay.operator.endpoints.oversight import FoundEndpoints
@@ -23,16 +23,16 @@ from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.rotation import CurrentSecret
 from relay.operator.endpoints.saving import ChangedEndpoint
 from relay.operator.endpoints.trial import Trial
-from relay.operator.history.replays import Plan, Replay
 from relay.operator.jobs.dead_groups import DeadGroups
 from relay.operator.jobs.listing import JobPage
 from relay.operator.jobs.single import Cancelled
+from relay.operator.operations.report import Report
+from relay.operator.operations.summary import JobSummary
+from relay.operator.replay.replays import Plan, Replay
 from relay.operator.status.audit_log import Operation
 from relay.operator.status.snapshot import Forecast
 from relay.operator.status.traffic import Step
 from relay.operator.trials.ping import Pinged, PingRequest
-from relay.rules.operations.report import Report
-from relay.rules.operations.summary import JobSummary
 from relay.web.admin.database_paths import PARAMETER, in_database
 from relay.web.admin.database_summary import DatabaseList
 from relay.web.admin.local import Minute

@@ -7,13 +7,13 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.capture import FAULT_DESTINATION
+from relay.captures.listing import FAULTS_COUNTED
+from relay.endpoints.scope import is_name
+from relay.model.captures import FAULT_DESTINATION
 from relay.model.discard import ALL_REASONS, REVOCABLE_REASONS
-from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.model.finding import STOP_ALL
 from relay.operator.bulk.dead_letters import leaves_out_endpoints
-from relay.operator.capture.listing import FAULTS_COUNTED
-from relay.operator.endpoints.scope import is_name
 from relay.operator.jobs.listing import WAITING
 from relay.operator.jobs.tail import WIDTH
 from relay.operator.progress import LastProgress

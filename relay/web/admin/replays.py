@@ -9,8 +9,8 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.destination import Role
-from relay.operator.history.replays import RATE_PER_S
 from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import RATE_PER_S
 from relay.operator.status.snapshot import Forecast
 from relay.web.admin.access import Session
 from relay.web.admin.api import ApiResponse, Body, change

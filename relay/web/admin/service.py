@@ -7,11 +7,15 @@ from typing import Any, Literal, NamedTuple
 
 from starlette.exceptions import HTTPException
 
+from relay.captures.explanation import reworded
+from relay.captures.listing import CaptureList, list_captures
 from relay.database.connection.faults import INVALID_VALUES
 from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
+from relay.databases.sleep_status import Asleep
+from relay.endpoints.summary import EndpointSummary
 from relay.model.destination import Destination, Role
-from relay.model.endpoint import PREFIX, EndpointPolicy
+from relay.model.endpoints import PREFIX, EndpointPolicy
 from relay.model.finding import Finding
 from relay.model.portal import PortalPolicy
 from relay.operator.bulk.batches import Bulk
@@ -20,12 +24,10 @@ from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetters, Page, Posi
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.bulk.retries import Retries
 from relay.operator.bulk.route import Routed, route
-from relay.operator.capture.listing import CaptureList, list_captures
 from relay.operator.destinations.configured import DestinationView, configured
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, sampled_jobs
-from relay.operator.history.replays import Replays
 from relay.operator.jobs.dead_groups import DeadGroups, dead_groups
 from relay.operator.jobs.listing import (
     DUE_FILTERS,
@@ -42,17 +44,15 @@ from relay.operator.jobs.search import has_index, search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import Cancelled, JobDetails, Jobs, with_request, without_responses
 from relay.operator.jobs.tail import EndedAttempt, newest
+from relay.operator.operations.report import Report
+from relay.operator.operations.summary import JobSummary
 from relay.operator.progress import Progress, unobserved
+from relay.operator.replay.replays import Replays
 from relay.operator.status.audit_log import Operation, audit_log
-from relay.operator.status.endpoint_summary import EndpointSummary
-from relay.operator.status.sleep import Asleep
 from relay.operator.status.snapshot import LiveReplica, WaitingLane
 from relay.operator.status.traffic import Step, traffic
 from relay.operator.status.vacuum import VacuumHolder
 from relay.operator.trials.ping import Pinged, PingRequest, ping, record, request
-from relay.rules.diagnosis.captures import reworded
-from relay.rules.operations.report import Report
-from relay.rules.operations.summary import JobSummary
 from relay.text.commands import on_database
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import chosen, selection

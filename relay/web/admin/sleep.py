@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from relay.model.sleep import Rest, Sighting
+from relay.model.databases import Rest, Sighting
 from relay.telemetry.tally import Gauge
 from relay.text.times import duration
 

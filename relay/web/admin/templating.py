@@ -6,9 +6,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from relay import __version__
-from relay.model.endpoint import ALL_ENDPOINTS, is_endpoint
+from relay.endpoints import counts as endpoint_counts
+from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.dead_letters import BEHIND_CAP
-from relay.rules.diagnosis import endpoint_counts
 from relay.text.counts import by_name, counted
 from relay.text.sentences import worded
 from relay.web.admin import chart, current

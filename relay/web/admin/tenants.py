@@ -2,12 +2,12 @@
 
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
+from relay.endpoints.scope import Scope
 from relay.errors import RelayError
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.oversight import tenant_of
 from relay.operator.endpoints.portal_links import PortalSessions
-from relay.operator.endpoints.scope import Scope
 
 
 class Tenants:

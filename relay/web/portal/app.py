@@ -10,7 +10,7 @@ from starlette.routing import Mount
 from starlette.types import ASGIApp
 
 from relay.config.portal_keys import PortalKeys
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from relay.model.portal import PortalPolicy
 from relay.web.portal import entrance
 from relay.web.portal.browser import PublicSite

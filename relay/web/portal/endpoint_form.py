@@ -4,12 +4,12 @@ import secrets
 from dataclasses import dataclass, field, replace
 from typing import Self
 
-from relay.config.endpoint_input import checked_filter, checked_url
+from relay.endpoints.destination import origin_of
+from relay.endpoints.input import checked_filter, checked_url
 from relay.errors import InvalidFieldError
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from relay.operator.endpoints.changes import NO_FILTER, Fields
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.requests.endpoint_destination import origin_of
 from relay.web.portal.visit import Visit
 
 

@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 from starlette.exceptions import HTTPException
 
 from relay.config.portal_keys import PortalKeys
+from relay.endpoints.scope import Scope
 from relay.errors import InvalidFieldError, RelayError
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from relay.operator.endpoints import viewing
-from relay.operator.endpoints.scope import Scope
 from relay.text.times import parse_time
 from relay.web.portal.templating import Templating
 from relay.web.portal.visit import Visit

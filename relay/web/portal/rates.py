@@ -4,7 +4,7 @@ import math
 
 from starlette.exceptions import HTTPException
 
-from relay.rules.flow.token_bucket import TokenBucket
+from relay.rules.token_bucket import TokenBucket
 
 _REMEMBERED = 10_000
 

@@ -6,7 +6,7 @@ from starlette.responses import Response
 
 from relay.database.connection.unstorable import traced_to
 from relay.errors import InvalidFieldError
-from relay.model.endpoint import EndpointWarning
+from relay.model.endpoints import EndpointWarning
 from relay.operator.endpoints import catalogue
 from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.viewing import Endpoint

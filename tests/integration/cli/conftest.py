@@ -15,7 +15,7 @@ from psycopg import sql
 from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.command import run_relay as run_command

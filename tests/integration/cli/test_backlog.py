@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.database.store.clock import Clock
 from relay.maintenance.counting import current_count
 from relay.maintenance.gauges import Sampler
 from relay.operator.findings.facts import Expected

@@ -8,7 +8,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.config import load
-from relay.model.capture import CaptureProblem
+from relay.model.captures import CaptureProblem
 from tests.integration.cli.conftest import SECRETS, Relay
 from tests.integration.cli.shards import Shards, _second, dsns, query, shards
 from tests.integration.schema.captured import Shop, one, shop, shop_dsn

@@ -1,7 +1,7 @@
 """A dead letter keeps its reason, and dead letters are grouped by it."""
 
 from relay.database.connection.pool import Database
-from relay.database.store.retention import retain_attempts
+from relay.maintenance.deletion import retain_attempts
 from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, fail, rows, status_of
 
 FREE = {**DEAD, "holds_lane": "false"}

@@ -6,7 +6,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.config import load
-from relay.operator.databases import Directory
+from relay.databases.directory import Directory
 
 
 @pytest.fixture

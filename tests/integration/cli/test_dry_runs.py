@@ -17,7 +17,7 @@ from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
-from relay.rules.operations.report import Report
+from relay.operator.operations.report import Report
 from tests.integration.cli.conftest import Connection
 from tests.integration.cli.test_search import INDEX
 

@@ -6,9 +6,9 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.operator.bulk.erasure import Erasure
-from relay.operator.history.replays import Replays
 from relay.operator.jobs.listing import count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import Replays
 from tests.integration.cli.conftest import Connection, Relay, rows
 from tests.integration.cli.test_job_cancel_many import SmallPages
 

@@ -11,7 +11,7 @@ from psycopg.conninfo import make_conninfo
 from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.local.sandbox import Sandbox
 from tests.conftest import MAJOR, OPTIONS
 from tests.integration.cli.conftest import SECRETS, Relay, Result

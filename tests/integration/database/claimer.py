@@ -5,15 +5,15 @@ import time
 from collections.abc import Sequence
 
 from relay.config.sections import ReplicaSection
-from relay.database.store.jobs import Store
+from relay.engine.claim.idle_flag import IdleFlag
+from relay.engine.claim.loops import Claimer
+from relay.engine.claim.notify_lock import NotifyLocks
+from relay.engine.claim.policy import ClaimPolicy
+from relay.engine.claim.store import Store
 from relay.model.claim import Capacity, Limit, Range
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.pipeline.claim.claimer import Claimer
-from relay.pipeline.claim.flag import IdleFlag
-from relay.pipeline.claim.notify_lock import NotifyLocks
-from relay.pipeline.claim.policy import ClaimPolicy
 
 
 class SlotClaimer:

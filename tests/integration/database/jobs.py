@@ -8,7 +8,7 @@ from psycopg import sql
 from psycopg.rows import dict_row
 
 from relay.database.statements import SQL
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import START, Cursor, Range, Reclaimed, Settled
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy

@@ -12,10 +12,10 @@ from psycopg import OperationalError
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.connection.faults import UNAVAILABLE
-from relay.database.connection.listing import read_list
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
 from relay.database.connection.probe import probe
+from relay.databases.listing import read_list
 from relay.errors import DatabaseUnavailableError
 from tests.stress.faults.proxy import Proxy
 from tests.support import names as resolving

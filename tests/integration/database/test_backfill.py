@@ -11,18 +11,18 @@ import pytest
 from psycopg import IsolationLevel
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
-from relay.database.store.retention import retain_dead, retain_jobs
+from relay.engine.claim.store import Store
 from relay.errors import RelayError
+from relay.maintenance.deletion import retain_dead, retain_jobs
 from relay.model.destination import Destination
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
-from relay.operator.history.backfill import Backfiller
-from relay.operator.history.replays import Plan, Replays
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.operator.progress import LastProgress
+from relay.operator.replay.backfill import Backfiller
+from relay.operator.replay.replays import Plan, Replays
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done
 
@@ -69,7 +69,7 @@ async def backfilling(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Backfilling:
     """A registered destination `m`, and a new one that comes before or after it by name."""
-    monkeypatch.setattr("relay.operator.history.backfill_steps._PATIENCE_S", -1)
+    monkeypatch.setattr("relay.operator.replay.backfill_steps._PATIENCE_S", -1)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Backfilling(await open_database("backfilling"), request.param)
 
@@ -135,7 +135,7 @@ async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_en
 async def test_events_with_equal_keys_are_all_copied_wherever_a_step_or_the_range_ends(
     jobs: Jobs, backfilling: Backfilling, begin: Begin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.history.backfill._WIDTH", 1)
+    monkeypatch.setattr("relay.operator.replay.backfill._WIDTH", 1)
     insert = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('t', 'e', 'k', to_json(%s))"
     before = await begin()
     task = asyncio.create_task(backfilling.run(topic="other"))
@@ -181,7 +181,7 @@ class DeadError(Exception):
 async def test_a_backfill_that_dies_after_every_step_ends_the_same(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.history.backfill._WIDTH", 3)
+    monkeypatch.setattr("relay.operator.replay.backfill._WIDTH", 3)
     transact, steps = backfilling.database.transact, list[str]()
 
     async def die(*statements: Any, **options: Any) -> Any:
@@ -238,8 +238,8 @@ async def test_jobs_delivered_meanwhile_are_kept_even_without_retention(
 async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.history.backfill._WIDTH", 2)
-    monkeypatch.setattr("relay.operator.history.backfill._REMOVED_AT_ONCE", 2)
+    monkeypatch.setattr("relay.operator.replay.backfill._WIDTH", 2)
+    monkeypatch.setattr("relay.operator.replay.backfill._REMOVED_AT_ONCE", 2)
     name, database = backfilling.name, backfilling.database
     [older] = await jobs.add_many(1, destination=name)
     for number in range(2):

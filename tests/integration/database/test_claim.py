@@ -9,7 +9,7 @@ import psycopg
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import START, Range
 from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges

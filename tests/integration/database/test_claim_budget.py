@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from tests.integration.database.jobs import Jobs, claim_ids, ranges
 

@@ -9,10 +9,10 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store import rows
-from relay.database.store.jobs import Store
+from relay.engine.claim.search import WIDEST
+from relay.engine.claim.store import Store
+from relay.engine.settle import store as rows
 from relay.model.claim import Range
-from relay.pipeline.claim.search import WIDEST
 from tests.integration.database.backlog import freeze
 from tests.integration.database.claimer import SlotClaimer
 from tests.integration.database.jobs import LEASE_S, ranges

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from tests.integration.database.jobs import Jobs, claim, dead, release, retry
 
 WIDTH = 4

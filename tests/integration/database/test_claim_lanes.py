@@ -4,7 +4,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.search import PRIORITIES
+from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
-from relay.pipeline.claim.search import PRIORITIES
 from tests.integration.database.jobs import BUDGET, Jobs
 
 JOBS = 40

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import Claimed
 from tests.integration.database.jobs import BUDGET, Jobs, done, ranges
 from tests.integration.schema.rows import connected

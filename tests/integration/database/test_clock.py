@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from relay.database.store import clock as clock_module
-from relay.database.store.clock import Clock
+from relay.database import clock as clock_module
+from relay.database.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.tally import Tally
 from tests.support.logged import records

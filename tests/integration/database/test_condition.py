@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.operator.status.sleep import unpublished
+from relay.databases.sleep_status import unpublished
 
 JOIN = "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
 

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from relay.database.store import rows
+from relay.engine.settle import store as rows
 from relay.model.claim import Cursor, Range
 from tests.integration.database.backlog import freeze
 from tests.integration.database.plan import Mode, Planner, buffers

@@ -10,22 +10,22 @@ import pytest
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.database.store.discards import Discards, Look
-from relay.database.store.jobs import Store
-from relay.database.store.verdicts import verdicts
-from relay.maintenance.replay import Replayer
+from relay.discards.store import Discards, Look
+from relay.discards.supersede import Superseder
+from relay.discards.verdicts import verdicts
+from relay.engine.claim.store import Store
+from relay.engine.settle.settler import Settler
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded, DiscardReason
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
-from relay.operator.history.backfill import Backfiller
-from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as SingleJobs
-from relay.pipeline.settle import Settler
-from relay.pipeline.supersede import Superseder
+from relay.operator.replay.backfill import Backfiller
+from relay.operator.replay.replays import Replays
+from relay.replay.replayer import Replayer
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, retry
@@ -280,7 +280,7 @@ async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Sto
 
 
 async def test_payloads_are_read_a_few_at_a_time(jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("relay.database.store.verdicts._BYTES_AT_ONCE", 1)
+    monkeypatch.setattr("relay.discards.verdicts._BYTES_AT_ONCE", 1)
     ids = [await jobs.add(), 404, await jobs.add(payload=UNWANTED), await jobs.add(body=b"x", content_type="a/b")]
     assert list((await verdicts(rules.database, LATEST.filter, ids)).values()) == [True, None, False, None]
 
@@ -354,7 +354,7 @@ async def test_a_look_ahead_does_not_wait_for_versions_that_are_locked(
 async def test_the_lanes_that_do_not_fit_into_one_look_get_the_next(
     store: Store, jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.pipeline.supersede._LANES_AT_ONCE", 2)
+    monkeypatch.setattr("relay.discards.supersede._LANES_AT_ONCE", 2)
     lanes = [await jobs.add_many(2, key) for key in "efg"]
     seen: list[tuple[int, DiscardReason | None]] = []
     superseder = Superseder(rules.discards, on_seen=lambda job, found: seen.append((job.id, found and found.reason)))

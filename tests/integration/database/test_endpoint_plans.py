@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.database.store import rows
+from relay.engine.settle import store as rows
 from relay.model.claim import Range
 from relay.operator.status.snapshot import what_to_count
 from tests.integration.database.plan import Planner, Statistics, buffers, scanned

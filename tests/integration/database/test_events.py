@@ -8,9 +8,9 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.database.store.events import report_blocked
-from relay.database.store.fleet import Fleet
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
+from relay.engine.fleet.store import Fleet
+from relay.engine.leases.events import report_blocked
 from relay.model.delivery import Settlement
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations

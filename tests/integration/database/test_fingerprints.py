@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from relay.database.store.fingerprints import FINGERPRINTS, disagreements
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
+from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S

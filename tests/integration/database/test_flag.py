@@ -5,7 +5,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.store import Fleet
 from relay.model.served import ServedDestinations
 from tests.support.databases import connected
 from tests.support.table import value

@@ -7,7 +7,7 @@ import pytest
 
 from relay import __version__
 from relay.database.connection.pool import Database
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection

@@ -6,8 +6,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.database.store.jobs import Store
-from relay.database.store.marks import look
+from relay.engine.claim.store import Store
+from relay.engine.vacuum.marks import look
 from tests.conftest import POOLER, Connection
 from tests.integration.database.crash import CrashingDatabase, crashable
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, done

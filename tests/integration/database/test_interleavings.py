@@ -11,9 +11,9 @@ from psycopg.types.numeric import Int8Dumper
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.database.store import rows
-from relay.database.store.jobs import Store
-from relay.database.store.repair import repair_stranded, unblock_lanes
+from relay.engine.claim.store import Store
+from relay.engine.leases.store import repair_stranded, unblock_lanes
+from relay.engine.settle import store as rows
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.conftest import ROLES

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import psycopg
 import pytest
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, done, reclaim, retry, webhook
 

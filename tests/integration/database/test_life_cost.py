@@ -12,9 +12,9 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
-from relay.database.store.retention import retain_jobs
+from relay.engine.claim.store import Store
 from relay.local.sandbox import Sandbox
+from relay.maintenance.deletion import retain_jobs
 from relay.model.claim import Range
 from tests.bench.gate import BASELINE
 from tests.bench.ours import BY_TOPIC

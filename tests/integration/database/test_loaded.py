@@ -6,7 +6,7 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.database.schema.unchecked import unchecked_problems
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.store import Fleet
 from relay.maintenance.routing import Router
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations

@@ -10,20 +10,21 @@ import pytest
 from psycopg import sql
 
 from relay.config.sections import RetentionSection
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.database.store import marks
-from relay.database.store.clock import Clock
-from relay.database.store.jobs import Store
-from relay.maintenance import gauges, sweep
+from relay.engine.claim import fronts as fronts_module
+from relay.engine.claim.fronts import Fronts
+from relay.engine.claim.store import Store
+from relay.engine.leases import sweep
+from relay.engine.leases.sweep import Sweeper
+from relay.engine.vacuum import marks
+from relay.engine.vacuum import positions as rules
+from relay.maintenance import gauges
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.marker import Marker
-from relay.maintenance.sweep import Sweeper
 from relay.model.marks import Mark
 from relay.operator.status.snapshot import Status, status
-from relay.pipeline.claim import fronts as fronts_module
-from relay.pipeline.claim.fronts import Fronts
-from relay.rules.scans import marks as rules
 from relay.telemetry.tally import Tally
 from tests.conftest import Connection
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
@@ -73,7 +74,7 @@ async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.Monk
     await producer.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
     await producer.execute("SELECT 1")
     one = Sampler(pool, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
-    monkeypatch.setattr("relay.rules.scans.cooldown._FACTOR", 0)
+    monkeypatch.setattr("relay.rules.cooldown._FACTOR", 0)
     for _ in range(3):
         await one.step()
     assert one.mark is not None

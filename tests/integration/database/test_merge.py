@@ -12,14 +12,14 @@ import pytest
 from psycopg import IsolationLevel
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
-from relay.operator.history.backfill import Backfiller
-from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
-from relay.operator.status.backfills import Backfill, all_backfills
+from relay.operator.replay.backfill import Backfiller
+from relay.operator.replay.replays import Replays
+from relay.replay.backfills import Backfill, all_backfills
 from tests.integration.database.jobs import Jobs, claim, dead, done, retry
 from tests.integration.database.test_backfill import CONTENT, ENQUEUE, Begin, DeadError, begin  # noqa: F401 - a fixture
 
@@ -87,8 +87,8 @@ async def merging(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Merging:
     """The new destination comes before or after `m` by name, which decides the order of an event's ids."""
-    monkeypatch.setattr("relay.operator.history.backfill_steps._PATIENCE_S", -1)
-    monkeypatch.setattr("relay.operator.history.backfill_merge._WIDTH", 3)
+    monkeypatch.setattr("relay.operator.replay.backfill_steps._PATIENCE_S", -1)
+    monkeypatch.setattr("relay.operator.replay.backfill_merge._WIDTH", 3)
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Merging(await open_database("merging"), jobs, store, request.param)
 

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import CONFLICTS
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook

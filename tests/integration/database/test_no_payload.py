@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.delivery import Settlement
 from tests.integration.database.jobs import Jobs, claim, claim_ids
 

@@ -12,7 +12,7 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from relay.database.store import rows
+from relay.engine.settle import store as rows
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard

@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.database.store.jobs import Store
-from relay.database.store.repair import repair_stranded, unblock_lanes
+from relay.engine.claim.store import Store
+from relay.engine.leases.store import repair_stranded, unblock_lanes
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry
 

@@ -9,14 +9,14 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
-from relay.database.store.retention import retain_jobs
+from relay.engine.claim.store import Store
 from relay.errors import RelayError
-from relay.maintenance.replay import Replayer
+from relay.maintenance.deletion import retain_jobs
 from relay.model.delivery import Job
 from relay.operator.bulk.dead_letters import DeadLetters
-from relay.operator.history.replays import Replay, Replays
 from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import Replay, Replays
+from relay.replay.replayer import Replayer
 from relay.text.times import instant
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
@@ -67,7 +67,7 @@ async def deliver(store: Store) -> list[Job]:
 async def test_a_plan_tells_its_progress(
     store: Store, jobs: Jobs, replaying: Replaying, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.history.replays._WIDTH", 2)
+    monkeypatch.setattr("relay.operator.replay.replays._WIDTH", 2)
     await jobs.add_many(5, "e")
     await deliver(store)
     await connection.execute("ANALYZE outbox.job")
@@ -182,7 +182,7 @@ async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: 
 async def test_an_entity_with_too_many_jobs_is_refused_by_name(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.history.replays.MOST_OF_ONE_ENTITY", 2)
+    monkeypatch.setattr("relay.operator.replay.replays.MOST_OF_ONE_ENTITY", 2)
     await jobs.add_many(3, "large")
     small = await jobs.add_many(2, "small")
     await deliver(store)
@@ -261,7 +261,7 @@ async def test_a_locked_job_of_one_replay_delays_no_other_replay(
 async def test_a_replay_counts_the_delivered_jobs_behind_a_full_batch_of_open_ones(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.maintenance.replay._CLOSED_AT_ONCE", 2)
+    monkeypatch.setattr("relay.replay.replayer._CLOSED_AT_ONCE", 2)
     await jobs.add_many(3)
     await deliver(store)
     replay = await replaying.start()

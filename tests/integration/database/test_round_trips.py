@@ -7,7 +7,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from tests.conftest import POOLER
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
 from tests.stress.faults.proxy import Proxy

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import CONFLICTS
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.jobs import (

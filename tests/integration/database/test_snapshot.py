@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store import rows
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
+from relay.engine.settle import store as rows
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from relay.database.connection.faults import UNAVAILABLE
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.delivery import Job
 from tests.conftest import Connection
 from tests.integration.database.conftest import ROLES

@@ -9,8 +9,8 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.cli.status_output import status_text
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database
-from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.operator.findings import of_table
 from relay.operator.findings.facts import Expected

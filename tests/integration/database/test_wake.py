@@ -5,10 +5,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.fleet import Fleet
-from relay.database.store.jobs import Store
-from relay.database.store.repair import unblock_stranded
-from relay.maintenance.replay import Replayer
+from relay.engine.claim.store import Store
+from relay.engine.fleet.store import Fleet
+from relay.engine.leases.store import unblock_stranded
 from relay.maintenance.routing import Router
 from relay.model.delivery import Settlement
 from relay.model.notification import Command
@@ -17,8 +16,9 @@ from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
-from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import Replays
+from relay.replay.replayer import Replayer
 from tests.conftest import POOLER, Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, release, settled_ids
 from tests.support.wakes import Wakes

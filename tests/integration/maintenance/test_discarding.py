@@ -8,9 +8,9 @@ from psycopg import sql
 
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
-from relay.database.store.discards import Discards
-from relay.maintenance import discarding
-from relay.maintenance.discarding import Discarder
+from relay.discards import expiry as discarding
+from relay.discards.expiry import Discarder
+from relay.discards.store import Discards
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection

@@ -12,13 +12,13 @@ import psycopg
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.database.store.jobs import Store
-from relay.maintenance import sweep as sweep_module
-from relay.maintenance.sweep import Sweeper
+from relay.engine.claim.store import Store
+from relay.engine.leases import sweep as sweep_module
+from relay.engine.leases.sweep import Sweeper
+from relay.engine.loops import Loop
+from relay.engine.settle.settler import Settler
 from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import Job
-from relay.pipeline.settle import Settler
-from relay.runtime.loop import Loop
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, settled_ids, webhook
 from tests.support.logged import records

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from tests.integration.pipeline.stage import LEASE_S
 
 

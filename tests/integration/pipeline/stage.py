@@ -1,6 +1,6 @@
 """Jobs and rows for the tests of several stages."""
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job
 from tests.conftest import Connection

@@ -5,16 +5,16 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database
-from relay.database.store.clock import Clock
-from relay.database.store.fleet import Fleet
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.fleet.heartbeat import Beat
+from relay.engine.fleet.store import Fleet
+from relay.engine.flow.fleet_rate_limit import BEAT_S
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
-from relay.pipeline.beat import Beat
-from relay.pipeline.queue import DestinationQueue
-from relay.rules.flow.fleet_rate_limit import BEAT_S
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import job
 from tests.support.logged import records

@@ -7,10 +7,10 @@ from dataclasses import replace
 import psycopg
 import pytest
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.loops import Claimer
+from relay.engine.claim.search import WIDEST
+from relay.engine.claim.store import Store
 from relay.model.delivery import Job, Settlement
-from relay.pipeline.claim.claimer import Claimer
-from relay.pipeline.claim.search import WIDEST
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import MIB, insert, insert_retries, statuses
 from tests.unit.pipeline.policy import MAIL, SHOP, Surroundings

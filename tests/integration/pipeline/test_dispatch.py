@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 
 from relay.config.cross_checks import LEASE_MARGIN_S
+from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.dispatcher import Dispatcher, Stages
+from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import FairSlots
+from relay.engine.flow.fleet_rate_limit import Share
 from relay.model.claim import Capacity
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.pipeline.dispatch import Dispatcher, Stages
-from relay.pipeline.payloads import PayloadBudget
-from relay.pipeline.queue import DestinationQueue
-from relay.pipeline.slots import SharedSlots
-from relay.rules.flow.fair_slots import FairSlots
-from relay.rules.flow.fleet_rate_limit import Share
 from tests.integration.pipeline.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)

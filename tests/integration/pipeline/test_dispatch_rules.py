@@ -4,9 +4,9 @@ import asyncio
 import time
 from dataclasses import replace
 
+from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
+from relay.engine.flow.fair_slots import Account
 from relay.model.discard import Discard
-from relay.pipeline.dispatch import CHAIN_LIMIT
-from relay.rules.flow.fair_slots import Account
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.integration.pipeline.stage import job
 from tests.integration.pipeline.test_dispatch import SHOP, Harness

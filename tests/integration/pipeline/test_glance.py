@@ -4,9 +4,9 @@ import math
 
 import pytest
 
-from relay.database.store.jobs import Store
-from relay.pipeline.claim.claimer import Claimer
-from relay.pipeline.claim.glance import Glance
+from relay.engine.claim.glance import Glance
+from relay.engine.claim.loops import Claimer
+from relay.engine.claim.store import Store
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert
 from tests.unit.pipeline.policy import Surroundings

@@ -5,17 +5,17 @@ import contextlib
 import random
 from dataclasses import replace
 
+from relay.databases.intake import Inlet
+from relay.databases.shared_dispatcher import Junction
+from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.dispatcher import Stages
+from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import FairSlots
+from relay.model.databases import Outage
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.model.sleep import Outage
-from relay.pipeline.dispatch import Stages
-from relay.pipeline.inlet import Inlet
-from relay.pipeline.junction import Junction
-from relay.pipeline.payloads import PayloadBudget
-from relay.pipeline.queue import DestinationQueue
-from relay.pipeline.slots import SharedSlots
-from relay.rules.flow.fair_slots import FairSlots
 from tests.integration.pipeline.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)

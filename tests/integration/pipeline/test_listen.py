@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from relay.database.connection import notifications
-from relay.pipeline.listen import Listener
+from relay.engine.claim.notify import Listener
 from tests.conftest import POOLER, Connection
 from tests.support.postgres import Postgres
 

@@ -7,8 +7,8 @@ import time
 import psycopg
 import pytest
 
-from relay.database.store.jobs import Store
-from relay.pipeline.leases import LeaseKeeper
+from relay.engine.claim.store import Store
+from relay.engine.leases.keeper import LeaseKeeper
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
 from tests.integration.pipeline.stage import LEASE_S, claim, insert

@@ -6,10 +6,10 @@ import math
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
-from relay.pipeline.claim.claimer import Claimer
-from relay.pipeline.claim.fronts import Fronts
-from relay.pipeline.claim.scout import Scout
+from relay.engine.claim.fronts import Fronts
+from relay.engine.claim.loops import Claimer
+from relay.engine.claim.scout import Scout
+from relay.engine.claim.store import Store
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert, insert_retries
 from tests.unit.pipeline.policy import Surroundings

@@ -9,11 +9,11 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import UNAVAILABLE
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
+from relay.engine.loops import Loop
+from relay.engine.settle.settler import Settler
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
-from relay.pipeline.settle import Settler
-from relay.runtime.loop import Loop
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import settled_ids

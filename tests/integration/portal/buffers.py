@@ -7,8 +7,8 @@ import psycopg
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
+from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
-from relay.operator.endpoints.scope import Scope
 from tests.integration.portal.customers import Site, event, site
 from tests.integration.tenants.conftest import added
 from tests.integration.tenants.policy import POLICY

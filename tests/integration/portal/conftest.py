@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from tests.integration.portal.customers import Customer, Site, site
 from tests.integration.tenants.conftest import database, globex  # noqa: F401 - fixtures
 from tests.integration.tenants.policy import POLICY

@@ -12,9 +12,9 @@ import httpx
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
+from relay.endpoints.scope import Scope
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.portal_links import PortalSessions
-from relay.operator.endpoints.scope import Scope
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE, form_token_of
 from relay.web.portal.visit import FORM_TOKEN

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from relay.config.endpoint_input import checked_filter
+from relay.endpoints.input import checked_filter
 from relay.errors import InvalidFieldError
 from relay.rules.matching.filters import evaluate
 from tests.conftest import Connection

@@ -5,8 +5,8 @@ import dataclasses
 
 import pytest
 
+from relay.endpoints.erasure import erase_tenant
 from relay.errors import InvalidFieldError
-from relay.operator.endpoints.erasure import erase_tenant
 from relay.operator.endpoints.portal_links import forget_sessions
 from tests.integration.portal.customers import BASE, KEYS, site, text
 from tests.integration.tenants.conftest import added, rows, with_policy

@@ -8,10 +8,10 @@ import pytest
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 
+from relay.captures.listing import list_captures
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
-from relay.operator.capture.listing import list_captures
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
 from tests.conftest import MAJOR, OPTIONS, new_sandbox

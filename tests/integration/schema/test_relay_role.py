@@ -7,11 +7,11 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.database.store.fleet import Fleet
-from relay.database.store.jobs import Store
-from relay.database.store.repair import repair_stranded, unblock_lanes
-from relay.database.store.retention import retain_attempts, retain_dead, retain_jobs
+from relay.engine.claim.store import Store
+from relay.engine.fleet.store import Fleet
+from relay.engine.leases.store import repair_stranded, unblock_lanes
 from relay.errors import RelayError
+from relay.maintenance.deletion import retain_attempts, retain_dead, retain_jobs
 from relay.model.claim import Range
 from relay.model.delivery import ErrorClass, Failure, Settlement
 from relay.model.destination import Destination, RetryPolicy

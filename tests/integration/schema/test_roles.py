@@ -6,7 +6,7 @@ from psycopg import errors, sql
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.store import Fleet
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.integration.schema.rows import Connection, column, insert, value

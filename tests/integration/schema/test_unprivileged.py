@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from relay.database.connection.sharing import is_shared
-from relay.database.schema.endpoint_setup import set_up_endpoints
+from relay.database.schema.endpoints import set_up_endpoints
 from relay.database.schema.migrator import Migrator
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.conftest import Connection

@@ -11,10 +11,10 @@ import pytest
 from psycopg import sql
 
 from relay.database.connection.pool import Database
+from relay.endpoints.scope import Scope
 from relay.local.sandbox import Sandbox
 from relay.operator.endpoints import changes
 from relay.operator.endpoints.catalogue import sync_catalogue
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import EMPTY, Connection
 from tests.integration.tenants.policy import POLICY
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import DONE, added, failed, job
 

@@ -3,9 +3,9 @@
 import base64
 import dataclasses
 
-from relay.config.endpoints import EndpointsSection
+from relay.config.endpoints.section import EndpointsSection
 from relay.config.resolve import resolve_endpoints
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
 
 FIRST, OTHER = base64.b64decode(KEY), base64.b64decode(OTHER_KEY)

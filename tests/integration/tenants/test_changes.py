@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from relay.endpoints.scope import Scope
 from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentialsError
 from relay.operator.endpoints import changes, oversight, rotation, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.rekey import rekey
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BLOCKING, URL, added, job, rows, stored, with_policy
 from tests.integration.tenants.policy import FIRST, OTHER

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, URL, added, job, rows
 from tests.support.endpoints import SECTION

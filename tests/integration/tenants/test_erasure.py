@@ -2,10 +2,11 @@
 
 import pytest
 
+from relay.endpoints import erasure
+from relay.endpoints.eraser import Eraser
 from relay.errors import NotFoundError
-from relay.maintenance.erasures import Eraser
 from relay.operator.bulk.route import Routed, route
-from relay.operator.endpoints import erasure, history
+from relay.operator.endpoints import history
 from relay.operator.endpoints.history import JobFilter
 from tests.integration.schema.rows import column, connected
 from tests.integration.tenants.conftest import DONE, added, job, rows

@@ -1,11 +1,11 @@
-"""An endpoint's limits stand in the SQL functions and in relay/config/endpoint_input.py. These tests compare them."""
+"""An endpoint's limits stand in the SQL functions and in relay/endpoints/input.py. These tests compare them."""
 
 import json
 
 import pytest
 from psycopg import errors
 
-from relay.config.endpoint_input import LONGEST_URL, MOST_HEADER_BYTES, MOST_HEADERS
+from relay.endpoints.input import LONGEST_URL, MOST_HEADER_BYTES, MOST_HEADERS
 from relay.errors import InvalidFieldError
 from relay.model.codes import faulty_field
 from relay.operator.endpoints import changes, viewing

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
+from relay.endpoints.scope import Scope
 from relay.operator.endpoints import changes
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import DEAD, added, job
 from tests.integration.tenants.policy import POLICY

@@ -7,10 +7,11 @@ from datetime import timedelta
 import pytest
 
 from relay.database.connection.pool import Database
+from relay.endpoints import erasure
+from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, NotFoundError, RelayError
-from relay.operator.endpoints import changes, erasure, history, resending
+from relay.operator.endpoints import changes, history, resending
 from relay.operator.endpoints.history import JobFilter
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.cli.test_job_cancel_many import SmallPages
 from tests.integration.cli.test_long_transactions import BEGAN

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import added, job, rows
 from tests.integration.tenants.test_retrying import keeper
@@ -11,7 +11,7 @@ from tests.integration.tenants.test_retrying import keeper
 async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(
     acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.maintenance.endpoints._BATCH", 2)
+    monkeypatch.setattr("relay.endpoints.maintenance._BATCH", 2)
     await added(acme)
     for _ in range(3):
         await job(connection, "acme", {"created_at": "now() - interval '10 years'"})

@@ -12,11 +12,11 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
+from relay.endpoints.scope import Scope
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
-from relay.operator.endpoints.scope import Scope
 from relay.operator.jobs.listing import WIDTH, count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.selection import Selection
 from tests.conftest import Connection

@@ -3,11 +3,11 @@
 import json
 from dataclasses import replace
 
+from relay.endpoints.scope import Scope
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints import changes, oversight
-from relay.operator.endpoints.scope import Scope
 from relay.operator.jobs.selection import WIDTH, Selection
 from relay.operator.jobs.single import Jobs
 from tests.conftest import Connection

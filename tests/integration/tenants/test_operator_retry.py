@@ -4,9 +4,9 @@ import re
 
 import pytest
 
+from relay.endpoints.scope import Scope
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
-from relay.operator.endpoints.scope import Scope
 from relay.operator.jobs.selection import Selection
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, added, job, rows

@@ -7,12 +7,12 @@ import re
 
 import pytest
 
-from relay.database.store.clock import Clock
+from relay.database.clock import Clock
+from relay.endpoints.counts import Census, line
+from relay.endpoints.scope import Scope
 from relay.maintenance.gauges import Sampler
-from relay.operator.endpoints.scope import Scope
 from relay.operator.status.snapshot import status
 from relay.operator.status.traffic import traffic
-from relay.rules.diagnosis.endpoint_counts import Census, line
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
 from tests.conftest import Connection

@@ -4,10 +4,10 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError
 from relay.operator.endpoints import changes, trial
 from relay.operator.endpoints.changes import Fields
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import URL, added, job, rows, with_policy
 

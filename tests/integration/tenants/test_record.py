@@ -4,10 +4,11 @@ from datetime import UTC, datetime
 
 import pytest
 
+from relay.endpoints import erasure
+from relay.endpoints.scope import Scope
 from relay.model.job_state import EarlierDelivery
 from relay.operator.bulk.erasure import Erasure
-from relay.operator.endpoints import erasure, history, outcomes, resending
-from relay.operator.endpoints.scope import Scope
+from relay.operator.endpoints import history, outcomes, resending
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
 from tests.conftest import Connection

@@ -5,14 +5,15 @@ import random
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.database.store.discards import Discards
+from relay.discards.store import Discards
+from relay.endpoints import backlog
+from relay.endpoints.maintenance import EndpointKeeper
+from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, RelayError
-from relay.maintenance.endpoints import EndpointKeeper
-from relay.operator.endpoints import backlog, changes, retrying, viewing
+from relay.operator.endpoints import changes, retrying, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.saving import Saving
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, DONE, URL, added, job, rows, with_policy
 from tests.integration.tenants.test_probes import PROBING, is_sent_to

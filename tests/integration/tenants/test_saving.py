@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from relay.model.endpoint import EndpointProxy
+from relay.model.endpoints import EndpointProxy
 from relay.operator.endpoints import changes, saving
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.saving import Saving

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import psycopg
 import pytest
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import rows
 from tests.integration.tenants.outage import LINE, outage

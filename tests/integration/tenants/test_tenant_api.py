@@ -9,7 +9,7 @@ from urllib.parse import quote
 import httpx
 import pytest
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from relay.web.admin.access import Access, SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService

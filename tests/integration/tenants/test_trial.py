@@ -4,9 +4,9 @@ import pytest
 from aiohttp import web
 from standardwebhooks import Webhook
 
+from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, InvalidFieldError, RelayError
 from relay.operator.endpoints import oversight, rotation
-from relay.operator.endpoints.scope import Scope
 from relay.operator.endpoints.trial import send_test
 from tests.integration.tenants.conftest import added, with_policy
 from tests.integration.tenants.policy import policy

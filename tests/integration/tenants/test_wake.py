@@ -2,8 +2,9 @@
 
 from datetime import timedelta
 
-from relay.operator.endpoints import backlog, changes, resending, retrying
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints import backlog
+from relay.endpoints.scope import Scope
+from relay.operator.endpoints import changes, resending, retrying
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, DEAD, added, job
 from tests.integration.tenants.test_retrying import NEW_URL, do_chores, fill, keeper

@@ -10,8 +10,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
+from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
-from relay.operator.endpoints.scope import Scope
 from relay.web.admin.guard import COOKIE
 from tests.conftest import Connection
 from tests.integration.portal import customers as portal

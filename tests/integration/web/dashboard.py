@@ -12,9 +12,9 @@ import httpx
 from relay.config import load
 from relay.config.portal import PortalSection, resolve_portal
 from relay.database.connection.pool import Database
+from relay.databases.directory import Directory
 from relay.model.destination import Destination, RetryPolicy, Role
-from relay.model.endpoint import EndpointPolicy
-from relay.operator.databases import Directory
+from relay.model.endpoints import EndpointPolicy
 from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Tally
 from relay.web.admin.access import SignOn

@@ -17,10 +17,10 @@ from aiohttp import web as http
 
 from relay.config import load
 from relay.config.changes import Configuration
+from relay.engine.loops import Loop
 from relay.http.senders.sender import Sender
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
-from relay.runtime.loop import Loop
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica

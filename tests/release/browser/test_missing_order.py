@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from playwright.async_api import Page, expect
 
-from relay.operator.endpoints.scope import Scope
+from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.tenants.conftest import BACKING_OFF, DEAD, DONE, acme, added, database, failed, globex, job, rows
 from tests.integration.tenants.policy import POLICY

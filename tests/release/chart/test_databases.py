@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.config import databases
+from relay.config.databases import section as databases
 from tests.release.chart.configuration import settings_of
 from tests.release.chart.helm import CHART, Engine, Helm4
 from tests.release.chart.matrix import MATRIX

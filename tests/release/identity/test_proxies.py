@@ -13,10 +13,10 @@ import pytest
 import trustme
 
 from relay.errors import ProxyDownError
-from relay.http.senders.proxied_sender import ProxiedSender
+from relay.http.endpoints.proxied_sender import ProxiedSender
 from relay.model.delivery import ErrorClass, Fault
 from relay.model.destination import Destination, Tls
-from relay.model.endpoint import EndpointProxy
+from relay.model.endpoints import EndpointProxy
 from tests.support import names as resolving
 from tests.support.endpoints import enable
 from tests.support.pages import snippet

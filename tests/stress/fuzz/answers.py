@@ -8,10 +8,10 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
+from relay.engine.deliver.outcome import decide
 from relay.http.connections.response_parser import BODY_BYTES, HEAD_BYTES, MalformedError, Reader
 from relay.model.delivery import Answer, ErrorClass, Fault, Job, Result
 from relay.model.destination import Destination
-from relay.rules.outcomes.settlement import decide
 from tests.stress.fuzz.case import came_to
 
 # In how many ways each text is cut; a parser that stops in the middle is another one at each place.

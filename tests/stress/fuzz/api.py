@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
+from relay.endpoints.scope import Scope
 from relay.local.sandbox import Sandbox
 from relay.operator.endpoints.catalogue import sync_catalogue
-from relay.operator.endpoints.scope import Scope
 from relay.web.admin.openapi import document
 from tests.integration.tenants.conftest import URL, added
 from tests.integration.tenants.policy import policy

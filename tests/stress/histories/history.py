@@ -6,7 +6,7 @@ from functools import partial
 
 from psycopg import AsyncConnection
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.integration.database.jobs import reclaim

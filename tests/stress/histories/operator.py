@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.database.store.repair import unblock_lanes
-from relay.database.store.retention import retain_dead
+from relay.engine.leases.store import unblock_lanes
 from relay.errors import RelayError
+from relay.maintenance.deletion import retain_dead
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs

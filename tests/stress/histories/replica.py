@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from psycopg import errors
 
 from relay.database.connection.faults import CONFLICTS
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination

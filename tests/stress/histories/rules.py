@@ -10,7 +10,7 @@ from dataclasses import replace
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.database.store.discards import Discards, Look
+from relay.discards.store import Discards, Look
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded

@@ -32,8 +32,8 @@ from psycopg import AsyncConnection, IsolationLevel
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from relay.operator.history.replays import Replays
 from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import Replays
 from tests.stress.fleet.figures import inversions as first_inversions
 from tests.stress.replay.figures import doubled, inversions
 from tests.support.percentile import p99

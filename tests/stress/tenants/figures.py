@@ -4,7 +4,7 @@ import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from relay.rules.flow.connection_budget import MOST
+from relay.rules.connection_budget import MOST
 
 
 @dataclass(frozen=True)

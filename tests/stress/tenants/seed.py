@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from psycopg import AsyncConnection
 
-from relay.config.keyring import Keyring
-from relay.model.endpoint import Credentials, SigningSecret
+from relay.config.endpoints.keyring import Keyring
+from relay.model.endpoints import Credentials, SigningSecret
 from tests.bench.tls import host
 from tests.stress.tenants.ledger import secret_of
 from tests.stress.tenants.receivers import Receivers

@@ -6,11 +6,11 @@ import json
 import pytest
 from aiohttp import web
 
+from relay.engine.deliver.outcome import decide
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer, Failure, Result
 from relay.model.destination import Destination
 from relay.operator.trials.ping import ping
-from relay.rules.outcomes.settlement import decide
 from relay.rules.requests.headers import headers
 from tests.support.receiver import Arrival, Connection, receiving
 from tests.system.credentials.conftest import Setting

@@ -8,10 +8,10 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
+from relay.engine.deliver.outcome import decide
 from relay.model.delivery import Answer
 from relay.model.destination import Destination
 from relay.rules.outcomes.redact import redacted, url_parts
-from relay.rules.outcomes.settlement import decide
 from tests.unit.rules.test_settlement import JOB
 
 SECRET = 'pä"ss /w+rd&<0123>='

@@ -15,7 +15,7 @@ import yaml
 from aiohttp import web
 
 from relay.database.statements import SQL
-from relay.database.store.fingerprints import disagreements
+from relay.engine.fleet.fingerprints import disagreements
 from tests.conftest import Connection
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
 from tests.support.pages import snippet

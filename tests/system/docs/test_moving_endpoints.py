@@ -15,9 +15,9 @@ import yaml
 from standardwebhooks import Webhook
 
 from relay.config import load
+from relay.endpoints.destination import as_destination
 from relay.local.sandbox import Sandbox
-from relay.model.endpoint import Credentials, SigningSecret, StoredEndpoint
-from relay.rules.requests.endpoint_destination import as_destination
+from relay.model.endpoints import Credentials, SigningSecret, StoredEndpoint
 from relay.rules.requests.headers import headers
 from tests.conftest import Connection
 from tests.support.endpoints import KEY, SECTION, enable

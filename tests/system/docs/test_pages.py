@@ -14,7 +14,7 @@ from relay.config import Settings
 from relay.model.delivery import ErrorClass
 from relay.model.finding import LEVELS
 from relay.operator.trials.ping import TOPIC
-from relay.runtime.serving.database import Condition
+from relay.runtime.databases.served import Condition
 from relay.telemetry.instruments import INSTRUMENTS
 from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked
 from tests.system.docs.reference import reference
@@ -105,7 +105,7 @@ def test_every_setting_that_the_guides_name_exists() -> None:
     foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
     foreign |= {"credential_process", "max_connections", "served_as", "relay.yaml", "time_limit"}
     foreign |= {"autovacuum_freeze_max_age", "pg_stat_progress_vacuum", "statement_timeout", "pg_dump", "job_entity"}
-    files = [*ROOT.glob("schema/*.sql"), *ROOT.glob("relay/database/sql/endpoint_setup/*.sql")]
+    files = [*ROOT.glob("schema/*.sql"), *ROOT.glob("relay/endpoints/sql/setup/*.sql")]
     schema = "\n".join(file.read_text() for file in files)
     events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
     known = (

@@ -10,7 +10,7 @@ from standardwebhooks import Webhook
 
 from relay.config import load
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations

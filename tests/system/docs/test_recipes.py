@@ -10,8 +10,8 @@ from cloudevents.core.bindings.http import HTTPMessage, from_http_event
 from slack_sdk.models.blocks import Block
 
 from relay.config import load, warnings
+from relay.engine.deliver.attempt import Deliverer
 from relay.http.senders.sender import Sender
-from relay.pipeline.deliver import Deliverer
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import DETAIL_CHARACTERS
 from tests.support.pages import snippet

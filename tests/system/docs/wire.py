@@ -4,10 +4,10 @@ import random
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from relay.engine.deliver.attempt import Deliverer
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.pipeline.deliver import Deliverer
 from tests.support.sink import LAST_ANSWER, Sink, listening, parts
 
 JOB = Job(

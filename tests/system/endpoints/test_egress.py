@@ -14,9 +14,9 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from relay.config.keyring import Keyring
+from relay.config.endpoints.keyring import Keyring
 from relay.local.sandbox import Sandbox
-from relay.model.endpoint import Credentials, SigningSecret
+from relay.model.endpoints import Credentials, SigningSecret
 from tests.support.endpoints import KEY
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Connection, Receiver, accept, keep_answering, receiving, status

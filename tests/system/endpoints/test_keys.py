@@ -8,9 +8,9 @@ import pytest
 from psycopg import AsyncConnection
 from standardwebhooks import Webhook
 
-from relay.config.keyring import Keyring
+from relay.config.endpoints.keyring import Keyring
 from relay.local.sandbox import Sandbox
-from relay.model.endpoint import Credentials, SigningSecret
+from relay.model.endpoints import Credentials, SigningSecret
 from relay.operator.endpoints.rekey import WIDTH
 from tests.conftest import Connection
 from tests.support.command import start_relay

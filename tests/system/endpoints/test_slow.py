@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from aiohttp import web
 
-from relay.rules.flow.fair_slots import SLOW_S
+from relay.engine.flow.fair_slots import SLOW_S
 from tests.support.endpoints import enable
 from tests.support.table import until
 from tests.system.endpoints.tenants import add

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from relay.demo.ending import ending
+from relay.demo.endpoints import report as tenants
 from relay.demo.report import Latency, Summary, Tally
-from relay.demo.tenants import report as tenants
 
 NO_JOBS = Tally().summary([], killed_replicas=1, postgres="18")
 NO_OUTAGE = tenants.Tally().summary()

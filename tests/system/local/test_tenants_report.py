@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.demo.tenants.report import UNLUCKY, Event, Tally
+from relay.demo.endpoints.report import UNLUCKY, Event, Tally
 
 FIRST, SECOND = {"idempotency-key": "first"}, {"idempotency-key": "second"}
 

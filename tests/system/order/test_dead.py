@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store import rows
-from relay.database.store.jobs import Store
-from relay.database.store.repair import unblock_lanes
+from relay.engine.claim.store import Store
+from relay.engine.leases.store import unblock_lanes
+from relay.engine.settle import store as rows
 from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.destinations.registry import Destinations

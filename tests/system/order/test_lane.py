@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 from psycopg import AsyncConnection, sql
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection
 
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, done
 from tests.system.order.lane import deliver

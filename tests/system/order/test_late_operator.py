@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
-from relay.database.store.repair import unblock_lanes
-from relay.database.store.retention import retain_dead
+from relay.engine.claim.store import Store
+from relay.engine.leases.store import unblock_lanes
+from relay.maintenance.deletion import retain_dead
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection

@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
+from relay.engine.deliver.attempt import Deliverer
 from relay.http.senders.sender import Sender
 from relay.model.destination import Destination
-from relay.pipeline.deliver import Deliverer
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids
 from tests.support.receiver import Receiver
 from tests.system.order.lane import EXPIRED, deliver, redrive

@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 
 from relay.database.statements import Parameters
-from relay.database.store import rows
-from relay.database.store.jobs import Store
+from relay.engine.claim.store import Store
+from relay.engine.settle import store as rows
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, done, ranges, retry
 from tests.integration.database.plan import Planner, buffers
 from tests.system.order.lane import deliver

@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.database.store.jobs import Store
-from relay.database.store.retention import retain_jobs
+from relay.engine.claim.store import Store
+from relay.maintenance.deletion import retain_jobs
 from tests.integration.database.jobs import Jobs, claim, dead, retry
 from tests.system.order.lane import deliver
 

@@ -7,10 +7,10 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.jobs import Store
-from relay.database.store.repair import repair_stranded, unblock_lanes
-from relay.database.store.retention import retain_jobs
+from relay.engine.claim.store import Store
+from relay.engine.leases.store import repair_stranded, unblock_lanes
 from relay.errors import RelayError
+from relay.maintenance.deletion import retain_jobs
 from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
 from tests.support.postgres import Postgres

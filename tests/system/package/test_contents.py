@@ -16,7 +16,7 @@ from relay.database.statements import SQL
 from tests.system.package.build import ROOT, Built, build, unpack
 
 MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
-STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/database/sql/*/*.sql")]
+STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/**/*.sql") if "testing" not in path.parts[-3:]]
 
 
 def in_wheel(built: Built) -> set[str]:

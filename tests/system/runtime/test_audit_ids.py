@@ -3,7 +3,7 @@
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.store.fleet import Fleet
+from relay.engine.fleet.store import Fleet
 from relay.model.served import ServedDestinations
 from tests.support.configuration import named
 from tests.support.databases import insert, run

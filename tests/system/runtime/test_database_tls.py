@@ -17,7 +17,7 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check.configuration import check_configuration
 from relay.operator.check.database import check_database
-from relay.operator.check.verdict import Verdict
+from relay.operator.verdict import Verdict
 from tests.conftest import OPTIONS
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres

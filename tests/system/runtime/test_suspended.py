@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from relay.config import load
-from relay.database.store import clock
+from relay.database import clock
 from relay.http.senders.sender import Sender
 from relay.runtime.process import Process
 from relay.runtime.replica import Replica

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.config import databases
+from relay.config.databases import section as databases
 from relay.errors import ConfigError
 from relay.model.login import DatabaseIdentity, IdentityDsn
 

@@ -3,9 +3,9 @@
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.config import databases
+from relay.config.databases import section as databases
+from relay.config.databases.list_validation import Listed
 from relay.errors import ConfigError
-from relay.rules.databases.list_validation import Listed
 
 SEVERAL = {"RELAY_DATABASE_DSN": "", "COMMON": "common-password", "OWN": "own-password"}
 NORTH = "databases: {named: {north: {dsn: host=north}}}\n"

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from relay.config.endpoint_input import checked_filter, checked_headers, checked_secret, checked_url
+from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
 from relay.errors import InvalidFieldError
-from relay.model.endpoint import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy
 from tests.unit.config.conftest import Load
 from tests.unit.config.test_endpoints import policy_of
 

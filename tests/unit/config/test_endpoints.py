@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
-from relay.model.endpoint import CatalogueTopic, EndpointPolicy
+from relay.model.endpoints import CatalogueTopic, EndpointPolicy
 from tests.support.endpoints import KEY
 from tests.unit.config.conftest import Load
 

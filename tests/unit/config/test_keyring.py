@@ -4,9 +4,9 @@ import base64
 
 import pytest
 
-from relay.config.keyring import Keyring, key_bytes
+from relay.config.endpoints.keyring import Keyring, key_bytes
 from relay.errors import UnreadableCredentialsError
-from relay.model.endpoint import Credentials, SigningSecret
+from relay.model.endpoints import Credentials, SigningSecret
 
 OLD, NEW = b"\xfb" * 32, b"\xfe" * 32
 SECRETS = (SigningSecret("new-token"), SigningSecret("old-token", 1.5))

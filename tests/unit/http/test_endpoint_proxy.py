@@ -9,12 +9,12 @@ import pytest
 import trustme
 
 from relay.errors import ProxyDownError
-from relay.http.proxy.dial import MOST_ADDRESSES
-from relay.http.senders.proxied_sender import ProxiedSender
+from relay.http.endpoints.proxied_sender import ProxiedSender
+from relay.http.endpoints.proxy_dial import MOST_ADDRESSES
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination, Tls
-from relay.model.endpoint import EndpointProxy
-from relay.rules.flow.connection_budget import extra_sockets
+from relay.model.endpoints import EndpointProxy
+from relay.rules.connection_budget import extra_sockets
 from tests.support import names as resolving
 from tests.support.connect_proxy import OUTAGES, PASSWORD, ConnectProxy
 from tests.support.ports import free_port

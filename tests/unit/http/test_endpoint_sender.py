@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.http.senders import endpoint_sender
-from relay.http.senders.endpoint_sender import EndpointSender
+from relay.http.endpoints import sender as endpoint_sender
+from relay.http.endpoints.sender import EndpointSender
 from relay.model.delivery import Answer
 from tests.support.receiver import HEADERS, keep_answering, receiving
 

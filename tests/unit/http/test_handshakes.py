@@ -13,15 +13,14 @@ from pathlib import Path
 
 import pytest
 
+from relay.engine.deliver.attempt import Deliverer
 from relay.errors import ExpiredError, ShortageError, UnsentError
 from relay.http.resources.cpu_wait import MOST_S, Wait
 from relay.http.senders.sender import Sender
-from relay.http.tls import protocol
+from relay.http.tls import handshake_pace, protocol
+from relay.http.tls.handshake_pace import MOST_IN_A_TURN
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
 from relay.model.destination import Destination, OAuth2, Tenancy, Tls
-from relay.pipeline.deliver import Deliverer
-from relay.rules.flow import handshake_pace
-from relay.rules.flow.handshake_pace import MOST_IN_A_TURN
 from tests.integration.telemetry.traces.test_sampling import job
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
 from tests.unit.http.test_tls import Authority

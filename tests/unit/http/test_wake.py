@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from relay.http.senders.wake import Unwoken, WakeClient
+from relay.databases.wake_client import Unwoken, WakeClient
 from relay.model.wake import WakeAddress
 from tests.support.receiver import Connection, answering, receiving
 

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from relay.config.sections import ReplicaSection
+from relay.engine.claim.idle_flag import IdleFlag
+from relay.engine.claim.notify_lock import NotifyLocks
+from relay.engine.claim.policy import ClaimPolicy
 from relay.model.claim import Capacity, Limit
 from relay.model.destination import Destination
 from relay.model.notification import Producers
 from relay.model.served import ServedDestinations
-from relay.pipeline.claim.flag import IdleFlag
-from relay.pipeline.claim.notify_lock import NotifyLocks
-from relay.pipeline.claim.policy import ClaimPolicy
 
 MIB = 1 << 20
 SHOP = Destination("shop", "http://127.0.0.1/")

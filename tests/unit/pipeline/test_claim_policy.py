@@ -7,10 +7,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from relay.engine.claim.plan import LongClaim, ShortClaim
 from relay.model.claim import START, Claimed, Cursor, FirstDue, Scanned
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.pipeline.claim.plan import LongClaim, ShortClaim
 from tests.support.calls import calls
 from tests.unit.pipeline.policy import MAIL, MIB, SHOP, Surroundings
 

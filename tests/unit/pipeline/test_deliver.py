@@ -6,10 +6,10 @@ import random
 import time
 from dataclasses import replace
 
+from relay.engine.deliver.attempt import Deliverer
 from relay.http.senders.sender import Sender
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import RequestForm
-from relay.pipeline.deliver import Deliverer
 from relay.rules.requests.body_syntax import parse_body
 from tests.integration.telemetry.traces.test_sampling import job
 from tests.support.receiver import answering, receiving

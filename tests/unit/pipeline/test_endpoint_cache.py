@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from relay.config import load
-from relay.config.keyring import Keyring
-from relay.model.endpoint import FORBIDDEN, Credentials, SigningSecret, StoredEndpoint
+from relay.config.endpoints.keyring import Keyring
+from relay.endpoints.cache import EndpointCache
+from relay.model.endpoints import FORBIDDEN, Credentials, SigningSecret, StoredEndpoint
 from relay.model.served import ServedDestinations
-from relay.pipeline.endpoints.cache import EndpointCache
 from tests.support.configuration import write
 from tests.support.endpoints import KEY
 from tests.support.replica import SECRET

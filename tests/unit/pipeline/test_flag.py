@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from relay.engine.claim.idle_flag import IdleFlag
+from relay.engine.claim.notify_lock import NotifyLocks
 from relay.model.notification import CommitTime, Producers
-from relay.pipeline.claim.flag import IdleFlag
-from relay.pipeline.claim.notify_lock import NotifyLocks
 
 COMMITS_S = [0.002, 0.005, 0.02, 0.2]
 

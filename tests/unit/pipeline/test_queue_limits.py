@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from relay.engine.dispatch.queue import DestinationQueue
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
-from relay.pipeline.queue import DestinationQueue
 from tests.integration.database.jobs import FAILURE
 from tests.integration.pipeline.stage import job
 from tests.support.logged import records

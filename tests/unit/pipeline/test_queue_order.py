@@ -2,9 +2,9 @@
 
 import math
 
+from relay.engine.dispatch.queue import DestinationQueue
 from relay.model.destination import Destination
 from relay.operator.direct_delivery import unstored_job
-from relay.pipeline.queue import DestinationQueue
 
 
 def test_a_job_that_was_passed_and_then_released_as_surplus_is_not_passed_again():

@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from relay.engine.claim.search import WIDEST, Search
 from relay.model.claim import START, Capacity, Cursor, FirstDue, Range, Scanned
-from relay.pipeline.claim.search import WIDEST, Search
 from relay.text.times import EARLIEST
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -3,10 +3,10 @@
 import asyncio
 import time
 
+from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import CROWD_ABOVE, SLOTS_A_ROUND, FairSlots
 from relay.model.destination import Destination
-from relay.pipeline.queue import DestinationQueue
-from relay.pipeline.slots import SharedSlots
-from relay.rules.flow.fair_slots import CROWD_ABOVE, SLOTS_A_ROUND, FairSlots
 
 
 async def test_a_crowd_of_failing_destinations_gets_its_next_round_although_no_request_ends() -> None:

@@ -9,8 +9,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from functools import partial
 
+from relay.engine.flow.flow_control import FlowControl, signal
 from relay.model.delivery import Answer
-from relay.rules.flow.flow_control import FlowControl, signal
 
 DEADLINE_S = 15.0
 

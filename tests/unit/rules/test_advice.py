@@ -3,7 +3,7 @@
 import pytest
 
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
-from relay.rules.diagnosis.ping_advice import advice, remedy_for
+from relay.operator.ping_advice import advice, remedy_for
 from relay.rules.outcomes.classify import classify
 
 

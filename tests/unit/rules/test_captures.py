@@ -1,7 +1,7 @@
 """What the catalog says against a capture."""
 
-from relay.model.capture import CaptureCautions
-from relay.rules.diagnosis.captures import cautions
+from relay.captures.explanation import cautions
+from relay.model.captures import CaptureCautions
 
 
 def test_a_table_that_logical_replication_writes_gets_the_statement_that_makes_its_events() -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from relay.rules.diagnosis.citus import Cluster, Node, Served, Writer, judge
+from relay.database.schema.citus_cluster import Cluster, Node, Served, Writer, judge
 
 TABLE = Writer("trigger", "public.new_job", [1, 2])
 ALL = Served({0, 1, 2}, is_complete=True, is_single=False, notify=False)

@@ -1,6 +1,6 @@
 """The line in which databases with a backlog wait for their claims."""
 
-from relay.rules.databases.claim_order import Rota
+from relay.databases.claim_order import Rota
 
 
 def lined_up(*databases):

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.model.destination import Destination
-from relay.rules.flow.connection_budget import connection_budget, extra_sockets
+from relay.rules.connection_budget import connection_budget, extra_sockets
 
 MIB = 1 << 20
 

@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from relay.rules.scans.cooldown import Cooldown, rest_s
+from relay.rules.cooldown import Cooldown, rest_s
 
 
 def test_a_single_slow_query_causes_no_pause() -> None:

@@ -1,6 +1,6 @@
 """Which of a database's names stands for it."""
 
-from relay.rules.databases.duplicates import Identities
+from relay.databases.duplicates import Identities
 
 
 def noted(**identities):

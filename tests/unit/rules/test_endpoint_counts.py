@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from relay.rules.diagnosis.endpoint_counts import Census, line
+from relay.endpoints.counts import Census, line
 
 NOTHING = Census(
     total=0, failing=0, paused=0, disabled=0, more=False, failing_tenants=0, newly_failing_tenants=0,

@@ -4,8 +4,8 @@ import hmac
 
 import pytest
 
-from relay.model.endpoint import Credentials, SigningSecret
-from relay.rules.requests.endpoint_destination import as_destination
+from relay.endpoints.destination import as_destination
+from relay.model.endpoints import Credentials, SigningSecret
 from relay.rules.requests.signing import hmac_headers
 from tests.integration.tenants.policy import policy
 from tests.support.replica import SECRET

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from relay.rules.flow.fair_slots import CROWD_ABOVE, ROUND_S, SLOTS_A_ROUND, Account, FairSlots
-from relay.rules.flow.flow_control import Signal
+from relay.engine.flow.fair_slots import CROWD_ABOVE, ROUND_S, SLOTS_A_ROUND, Account, FairSlots
+from relay.engine.flow.flow_control import Signal
 
 LATER_S = 100.0
 

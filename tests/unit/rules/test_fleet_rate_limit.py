@@ -15,8 +15,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from relay.engine.flow.fleet_rate_limit import ALIVE_S, BEAT_S, NO_SHARE, Share, Shares
 from relay.model.fleet import Peer
-from relay.rules.flow.fleet_rate_limit import ALIVE_S, BEAT_S, NO_SHARE, Share, Shares
 from tests.support.cases import long_except
 
 SHOP = "shop"

@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from relay.engine.flow.fleet_rate_limit import NO_SHARE, Share
+from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, signal
 from relay.model.delivery import Answer, ErrorClass, Fault, Signal
-from relay.rules.flow.fleet_rate_limit import NO_SHARE, Share
-from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, signal
 
 
 def take(flow: FlowControl, jobs: int, now_s: float, *, retry: bool = False) -> None:

@@ -5,10 +5,10 @@ from datetime import UTC, datetime
 
 import pytest
 
+from relay.endpoints.explanation import EndpointCondition
 from relay.model.job_state import FailedAttempt, Holder, JobState, LastOperation
+from relay.operator.jobs.explanation import why, why_of_endpoint
 from relay.rules.diagnosis.destination_condition import Condition
-from relay.rules.diagnosis.endpoint_explanation import EndpointCondition
-from relay.rules.diagnosis.job_explanation import why, why_of_endpoint
 
 AT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 HOLDER = Holder(

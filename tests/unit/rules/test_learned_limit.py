@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.rules.flow.flow_control import FlowControl
-from relay.rules.flow.learned_limit import KEPT_S
+from relay.engine.flow.flow_control import FlowControl
+from relay.engine.flow.learned_limit import KEPT_S
 from tests.unit.rules.simulation import AtOnce, Bucket, Large, Quota, Simulation, Workers
 
 SEEDS = (1, 2)

@@ -12,10 +12,10 @@ from typing import get_args
 
 import pytest
 
-from relay.rules.databases.lifecycle import CHECK_S, Load, Serving, State, Work
-from relay.rules.databases.server_limits import Server
-from relay.rules.databases.waitlist import Waitlist
-from relay.rules.flow.flow_control import FlowControl
+from relay.databases.lifecycle import CHECK_S, Load, Serving, State, Work
+from relay.databases.server_limits import Server
+from relay.databases.waitlist import Waitlist
+from relay.engine.flow.flow_control import FlowControl
 
 STEP_S = CHECK_S
 NEVER_S = 1e9

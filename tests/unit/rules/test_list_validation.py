@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.rules.databases.list_validation import checked, list_fault
+from relay.config.databases.list_validation import checked, list_fault
 
 
 def test_a_list_with_a_repeated_column_is_refused() -> None:

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from relay.engine.vacuum.positions import FullPasses, moved, start
 from relay.model.marks import Look, Mark
-from relay.rules.scans.marks import FullPasses, moved, start
 
 MARK = Mark(at_s=100.0, era="one", position=50, open={"old": 10, "unknown": None})
 BOTH = {"old": False, "unknown": False}

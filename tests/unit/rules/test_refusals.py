@@ -1,6 +1,6 @@
 """How often a receiver that refuses tokens causes a new one."""
 
-from relay.rules.access.token_refusals import Refusals
+from relay.http.auth.token_refusals import Refusals
 
 HOUR_S = 3_600
 

@@ -7,9 +7,9 @@ from urllib.parse import unquote
 
 import pytest
 
+from relay.engine.deliver.outcome import decide
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination, RequestForm
-from relay.rules.outcomes.settlement import decide
 from relay.rules.requests.headers import headers
 from relay.rules.requests.method_and_path import PLAIN, PROBE, by_precedence, filled, form_of, with_path
 from tests.system.docs.wire import JOB

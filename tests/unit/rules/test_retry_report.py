@@ -1,7 +1,7 @@
 """The report of a retry whose endpoint keeps its planned probe."""
 
-from relay.rules.operations.report import Report
-from relay.rules.operations.retry import leave_waiting
+from relay.operator.operations.report import Report
+from relay.operator.operations.retry import leave_waiting
 
 
 def test_the_other_retried_jobs_of_the_endpoint_still_count() -> None:

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from relay.rules.flow.handshake_pace import MOST_IN_A_TURN, HandshakePace
-from relay.rules.flow.round_robin import EARLY_TURNS, Turns
+from relay.http.tls.handshake_pace import MOST_IN_A_TURN, HandshakePace
+from relay.http.tls.round_robin import EARLY_TURNS, Turns
 
 
 def line_of(*places: str) -> Turns[str]:

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from relay.rules.databases.server_limits import PASSED_S, Need, Places
+from relay.databases.server_limits import PASSED_S, Need, Places
 
 
 class Line:

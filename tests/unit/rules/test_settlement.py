@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from relay.engine.deliver.outcome import decide
 from relay.model.delivery import Answer, ErrorClass, Fault, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy
-from relay.rules.outcomes.settlement import decide
 
 JOB = Job(
     id=7,

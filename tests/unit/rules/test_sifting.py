@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from relay.rules.flow.flow_control import EXTRAS_PER_S, FAILURES_TO_OPEN, FlowControl
+from relay.engine.flow.flow_control import EXTRAS_PER_S, FAILURES_TO_OPEN, FlowControl
 
 
 def attempt(flow, outcome, now_s, *, retry=False, retry_after_s=None):

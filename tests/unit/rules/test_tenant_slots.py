@@ -5,8 +5,8 @@ from collections import Counter, deque
 
 import pytest
 
-from relay.rules.flow.fair_slots import Account
-from relay.rules.flow.tenant_slots import TenantSlots
+from relay.endpoints.tenant_slots import TenantSlots
+from relay.engine.flow.fair_slots import Account
 
 
 def endpoints(tenant: str, number: int) -> list[Account]:

@@ -6,9 +6,9 @@ from itertools import product
 
 import pytest
 
+from relay.databases.visit_schedule import Activity, lacks_sync, next_visit_in_s, tidy_s
+from relay.model.databases import Visited
 from relay.model.destination import Destination
-from relay.model.sleep import Visited
-from relay.rules.databases.visit_schedule import Activity, lacks_sync, next_visit_in_s, tidy_s
 
 
 @pytest.mark.parametrize("epoch_s", [0.0, 59.9, 1_800_000_000.25])

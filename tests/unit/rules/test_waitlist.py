@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.rules.databases.waitlist import LAPSE_S, Waitlist
-from relay.rules.flow.flow_control import FAILURES_TO_OPEN, FlowControl
+from relay.databases.waitlist import LAPSE_S, Waitlist
+from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FlowControl
 
 
 def after(*outcomes, waiting="ab", retries=False):

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from relay.config import load
-from relay.http.senders.wake import AT_ONCE
-from relay.runtime.handover import Handover
+from relay.databases.handover import Handover
+from relay.databases.wake_client import AT_ONCE
 from tests.support.receiver import Receiver, receiving, status
 
 TOKEN = "the-token-that-only-wakes"

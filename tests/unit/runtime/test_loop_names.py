@@ -4,11 +4,11 @@ import json
 from pathlib import Path
 
 from relay.config import load
-from relay.http.senders.endpoint_sender import EndpointSender
+from relay.http.endpoints.sender import EndpointSender
 from relay.http.senders.sender import Sender
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
-from relay.runtime.outbox.outbox import Outbox, outbox_pool
+from relay.runtime.outbox import Outbox, outbox_pool
 from relay.runtime.process import Process
 from relay.runtime.senders import Senders
 from relay.telemetry.tally import Tally

@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from relay.web import server, wake
+from relay.web import databases as wake
+from relay.web import server
 
 TOKEN = "the-token-that-only-wakes"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}

@@ -11,11 +11,11 @@ from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import SCHEMA_MISSING
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import compare
+from relay.databases.directory import Directory
+from relay.databases.fan_out import Duplicate, FanOut, Missed, Outcome
+from relay.databases.findings import copies
+from relay.databases.pools import Pools
 from relay.errors import DatabaseUnavailableError, SchemaError
-from relay.operator.databases import Directory
-from relay.operator.findings.of_databases import copies
-from relay.operator.several.fan_out import Duplicate, FanOut, Missed, Outcome
-from relay.operator.several.pools import Pools
 from relay.text.commands import on_database
 from relay.web.admin.database_paths import PARAMETER, in_database
 from relay.web.admin.database_summary import DatabaseList, DatabaseSummary, listed, of_outcome, of_sleeping, summary

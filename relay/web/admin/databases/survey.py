@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from relay.config.sections import DatabaseSection
 from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, UNAVAILABLE
+from relay.databases.directory import Directory
+from relay.databases.fan_out import FanOut, Outcome
 from relay.errors import RelayError
-from relay.operator.databases import Directory
-from relay.operator.several.fan_out import FanOut, Outcome
 from relay.tasks import cancel
 from relay.telemetry import event
 from relay.web.admin.database_summary import DatabaseSummary, of_outcome, troubled_first, unavailable

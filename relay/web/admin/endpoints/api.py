@@ -10,9 +10,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.database.connection.unstorable import traced_to
+from relay.endpoints.scope import check_text
 from relay.errors import AllowanceError, InvalidFieldError
 from relay.model.destination import Role
-from relay.operator.endpoints.scope import check_text
 from relay.web.admin.api import ApiResponse, Body
 from relay.web.admin.endpoints.call import Call, parsed
 from relay.web.admin.endpoints.handlers import Handler, Handlers

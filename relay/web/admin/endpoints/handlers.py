@@ -7,10 +7,11 @@ from functools import partial
 
 from starlette.exceptions import HTTPException
 
+from relay.endpoints import erasure
+from relay.endpoints.scope import Scope, check_text
 from relay.operator.endpoints import (
     catalogue,
     changes,
-    erasure,
     history,
     outcomes,
     oversight,
@@ -21,7 +22,6 @@ from relay.operator.endpoints import (
     viewing,
 )
 from relay.operator.endpoints.saving import Saving
-from relay.operator.endpoints.scope import Scope, check_text
 from relay.text.json_text import read_json
 from relay.web.admin.current import InDatabase
 from relay.web.admin.endpoints.call import Call

@@ -18,7 +18,7 @@ import pytest
 import yaml
 from aiohttp import web as http
 
-from relay.rules.diagnosis.endpoint_counts import outage
+from relay.endpoints.counts import outage
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
 from tests.conftest import Connection

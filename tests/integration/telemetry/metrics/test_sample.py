@@ -11,10 +11,10 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.statements import SQL
-from relay.database.store.clock import Clock
 from relay.local.sandbox import Sandbox
 from relay.maintenance import gauges as sample
 from relay.maintenance.gauges import Sampler

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.model.sleep import Rest
+from relay.model.databases import Rest
 from relay.telemetry.series import Series
 from relay.telemetry.sources import OutboxSources
 from relay.telemetry.tally import Gauge

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
+from relay.database.clock import Clock
 from relay.database.connection.pool import Database
-from relay.database.store.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.operator.status.snapshot import status
 from relay.operator.status.traffic import percentile, traffic

@@ -11,9 +11,9 @@ import psycopg
 import pytest
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
+from relay.engine.deliver.attempt import Deliverer
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.pipeline.deliver import Deliverer
 from relay.telemetry import LogFormat, configure_logging, event, otlp
 from relay.telemetry.log import DATABASE
 from relay.telemetry.traces import Traces

@@ -10,10 +10,10 @@ from opentelemetry.sdk.trace import Span as SdkSpan
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import NonRecordingSpan, SpanContext
 
+from relay.engine.deliver.attempt import Deliverer
 from relay.errors import ConfigError
 from relay.model.delivery import Answer, Job
 from relay.model.destination import Destination
-from relay.pipeline.deliver import Deliverer
 from relay.telemetry import otlp
 from relay.telemetry.traces import Traces
 from tests.support.replica import Installation

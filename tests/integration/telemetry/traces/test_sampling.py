@@ -11,10 +11,10 @@ from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+from relay.engine.deliver.attempt import Deliverer, Send
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Answer, Job, Settlement
 from relay.model.destination import Destination, OAuth2, RequestForm
-from relay.pipeline.deliver import Deliverer, Send
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
 from tests.conftest import Connection

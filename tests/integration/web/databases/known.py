@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from relay.maintenance.gauges import cap_of_each
-from relay.model.sleep import Rest, Sighting
+from relay.model.databases import Rest, Sighting
 from relay.telemetry.tally import Gauge
 from relay.web.admin.sleep import SleepView
 

@@ -7,9 +7,9 @@ from functools import partial
 import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
+from relay.databases.pools import Pools
+from relay.model.databases import Rest, Sighting
 from relay.model.finding import finding
-from relay.model.sleep import Rest, Sighting
-from relay.operator.several.pools import Pools
 from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Gauge
 from relay.web.admin.openapi import document

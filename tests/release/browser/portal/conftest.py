@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from playwright.async_api import Browser, Page, expect
 
-from relay.model.endpoint import CatalogueTopic
+from relay.endpoints.scope import Scope
+from relay.model.endpoints import CatalogueTopic
 from relay.operator.endpoints.catalogue import sync_catalogue
-from relay.operator.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.portal.customers import Site, site
 from tests.integration.tenants.conftest import (  # noqa: F401 - fixtures

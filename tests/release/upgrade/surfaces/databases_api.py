@@ -1,7 +1,7 @@
 """The surfaces of the API with several databases. Within a database, the routes are those of a single one."""
 
 from relay.database.schema.migrate import migrate
-from relay.model.sleep import Rest
+from relay.model.databases import Rest
 from tests.integration.web.dashboard import TOKENS, site_of
 from tests.integration.web.databases.known import Known
 from tests.integration.web.seed import seed

@@ -17,8 +17,8 @@ import relay
 from relay.cli.main import main
 from relay.config import Settings
 from relay.config.environment import FILE_VARIABLE, variables
+from relay.demo.endpoints.report import Tally
 from relay.demo.report import Latency, Summary
-from relay.demo.tenants.report import Tally
 from relay.model.delivery import ErrorClass
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from tests.release.upgrade.surfaces import shapes

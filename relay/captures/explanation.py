@@ -1,0 +1,172 @@
+"""Who gets the events of a captured table, and what is wrong with it."""
+
+import json
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Literal
+
+from relay.model.captures import (
+    EVENTS,
+    FAULT_DESTINATION,
+    Capture,
+    CaptureCautions,
+    CaptureDefinition,
+    CaptureProblem,
+    CaptureSnapshot,
+    ProblemKind,
+)
+from relay.model.endpoints import ALL_ENDPOINTS
+from relay.rules.matching.topics import matches
+from relay.text.commands import shell_word
+from relay.text.counts import counted, some_of
+from relay.text.escaping import escaped, printable_sql
+from relay.text.sentences import Advice, Sentence, worded
+
+# How the sentence of outbox.capture_size_warning ends.
+_SPLIT_TABLE = "keep columns that are large and not sent in another table"
+
+
+def subscribers(
+    capture: CaptureDefinition, destinations: Mapping[str, Sequence[str]], catalogue: Collection[str]
+) -> dict[str, list[str]]:
+    """Returns who gets each topic of a capture. `destinations` has the patterns of each."""
+    return {
+        topic: [name for name, patterns in destinations.items() if matches(patterns, topic)]
+        + ([ALL_ENDPOINTS] if capture.tenant is not None and topic in catalogue else [])
+        for topic in (f"{capture.topic}.{each}" for each in EVENTS)
+    }
+
+
+def faults(
+    capture: CaptureDefinition,
+    *,
+    enabled: bool,
+    missing: Sequence[str],
+    key_is_primary: bool,
+    successor: str | None,
+    is_its_partition: bool = False,
+) -> Iterator[CaptureProblem]:
+    """Yields what keeps the table from sending the events that its definition asks for."""
+    table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
+    if successor is not None:
+        # The other faults of a retired table do not matter.
+        changes = "changes in its other partitions" if is_its_partition else "changes"
+        cause = f"{successor} has taken the place of {table} but not its capture, so {changes} make no events"
+        remedy: str = worded(
+            "run `relay capture remove {word}`, capture {successor} with the same options, and run `{snapshot}`; if "
+            "{table} is the right table, capture it again",
+            word=shell_word(table, "TABLE"),
+            successor=successor,
+            snapshot=snapshot_command(successor),
+            table=table,
+        )
+        yield _problem("replaced", "fault", cause, remedy)
+        return
+    if not enabled:
+        cause = (
+            f"a trigger of {table} or of one of its partitions is disabled or dropped, or was replaced, so changes "
+            "make no events"
+        )
+        yield _problem(
+            "disabled", "fault", cause, f"capture the table again, then send what was missed with {snapshot}"
+        )
+    needed = [name for name in missing if name in capture.key or name == capture.tenant]
+    if missing:
+        names = ", ".join(json.dumps(name, ensure_ascii=False) for name in missing)
+        cause = f"{table} has no column {names}, which its capture names"
+        if needed:
+            cause += f", so its jobs go to {FAULT_DESTINATION}"
+        remedy = f"capture the table again{'' if needed else ' with its present columns'}, then run {snapshot}"
+        yield _problem("column_gone", "fault", cause, remedy)
+    if not key_is_primary and not set(missing) & set(capture.key):
+        cause = (
+            f"the primary key of {table} has changed since it was captured, so two rows can have the same entity key"
+        )
+        yield _problem("key_changed", "fault", cause, "capture the table again")
+
+
+def shared_topic(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
+    """Returns the fault of a table whose topic these `others` have too, as after a schema was copied from a dump."""
+    cause = f"{capture.table} has the same topic as {some_of(others, 3)}, so rows with equal keys share an entity key"
+    remedy = "capture all but one of them again with topics of their own, or remove their captures"
+    return _problem("topic_shared", "fault", cause, remedy)
+
+
+def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
+    """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
+    if found.renamed:
+        cause = (
+            f"{table} was renamed after it was captured, so payloads have its former name, and a swap of it would not "
+            "be noticed"
+        )
+        yield _problem("renamed", "warning", cause, "capture the table again")
+    if parent := found.parent:
+        cause = f"{table} has become a partition of {parent}, whose other partitions make no events"
+        remedy = Sentence(f"if they should, remove its capture and capture {parent}; otherwise capture {table} again")
+        yield _problem("attached", "warning", cause, remedy)
+    if found.subscribed:
+        enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in ("insert", "update", "delete"))
+        cause = f"logical replication writes {table}, and its changes make no events"
+        yield _problem("replicated", "warning", cause, Sentence(f"ALTER TABLE {printable_sql(table)} {enable}"))
+    if found.children:
+        cause = (
+            f"the rows of tables that inherit from {table} make no events, and no snapshot sends them "
+            f"({some_of(found.children, 3)})"
+        )
+        yield _problem("children", "warning", cause, "capture each of them, or use partitions")
+    if found.size_warning:
+        yield _problem("large_values", "warning", found.size_warning.removesuffix(f": {_SPLIT_TABLE}"), _SPLIT_TABLE)
+    if found.unsorted:
+        cause = (
+            f"no index has the order of the primary key of {table}, so a snapshot sorts the whole table at each step"
+        )
+        statement = f"CREATE INDEX CONCURRENTLY ON {printable_sql(table)} ({printable_sql(found.unsorted)})"
+        yield _problem("unsorted_key", "warning", cause, Sentence(statement))
+
+
+def omitted(table: str, events: int, why: str | None, *, among: int) -> CaptureProblem:
+    """Returns the warning for events that have a mark in place of their row. `why` is the newest one's reason."""
+    cause = (
+        f"the row was omitted from {counted(events, 'event')} of {table}, among the newest {among:,} jobs of the last "
+        "day"
+    )
+    # Any producer can write this text, even with half of a character, which no page could encode.
+    cause += "" if why is None else f", most recently because {escaped(why)}"
+    return _problem("omitted", "warning", cause, f"correct the cause, then run `{snapshot_command(table)}`")
+
+
+def warnings(
+    capture: CaptureDefinition, by_topic: Mapping[str, Sequence[str]], snapshots: Sequence[CaptureSnapshot]
+) -> Iterator[CaptureProblem]:
+    """Yields a warning for topics without a subscriber, and for each unfinished snapshot.
+
+    Both are usual for a while: a capture may precede its destination, and a snapshot takes time.
+    """
+    if unwanted := [topic for topic, names in by_topic.items() if not names]:
+        cause = f"nobody subscribes to {', '.join(unwanted)}, so these jobs of {capture.table} stay unrouted"
+        remedy = f"add {capture.topic}.* to the topics of a destination, and run `relay sync` and `relay route`"
+        yield _problem("no_subscriber", "warning", cause, remedy)
+    for each in snapshots:
+        if each.finished_at is None:
+            cause = f"a snapshot of {capture.table} has sent {counted(each.sent, 'row')}, and is not finished"
+            remedy = (
+                f"if its command has ended, `{snapshot_command(capture.table, each.destination)}` continues it, and "
+                "with --abort gives it up"
+            )
+            yield _problem("snapshot_unfinished", "warning", cause, remedy)
+
+
+def reworded(capture: Capture, change: Callable[[str], str]) -> Capture:
+    """Returns the capture with `change` applied to the remedy of each problem."""
+    problems = [_problem(each.kind, each.level, each.cause, change(each.remedy)) for each in capture.problems]
+    return replace(capture, problems=problems)
+
+
+def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, remedy: str) -> CaptureProblem:
+    return CaptureProblem(kind, level, Advice(cause, remedy), cause, remedy)
+
+
+def snapshot_command(table: str, destination: str | None = None) -> str:
+    """Returns the command for a snapshot, for a shell."""
+    only = "" if destination is None else f" --destination {shell_word(destination, 'NAME')}"
+    return f"relay capture snapshot {shell_word(table, 'TABLE')}{only}"

@@ -1,0 +1,114 @@
+"""Lists the captured tables, for the command line, `relay check` and the dashboard."""
+
+import json
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from relay.captures import explanation as rules
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.model.captures import EVENTS, FAULT_DESTINATION, Capture, CaptureCautions, CaptureDefinition, CaptureSnapshot
+from relay.text.counts import counted
+from relay.text.sentences import Advice
+
+#: The count of faulty jobs stops at this number.
+FAULTS_COUNTED = 1_000
+# Omitted rows are counted among this many of the newest jobs, because no index finds them.
+_NEWEST_JOBS = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class CaptureList:
+    """The captured tables by topic. `faulty_jobs` wait at the destination capture-fault; 1,000 means "or more"."""
+
+    captures: list[Capture]
+    faulty_jobs: int
+
+    @property
+    def about_faulty_jobs(self) -> str | None:
+        """Advice on the jobs that wait at capture-fault, or None if there are none."""
+        return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
+
+
+def about_faulty_jobs(jobs: int, *, cap: int | None) -> Advice:
+    """Returns what to do about so many jobs at the destination capture-fault."""
+    return Advice(
+        f"{FAULT_DESTINATION} has {counted(jobs, 'job', cap=cap)} of rows whose key or tenant is unusable, that "
+        "cannot be sent whole, or whose table was replaced",
+        f"`relay job list --destination {FAULT_DESTINATION}` shows them; correct the cause, send a snapshot, and "
+        f"cancel them with `relay job cancel --destination {FAULT_DESTINATION}`",
+    )
+
+
+async def list_captures(database: Database, *, payloads: bool = True) -> CaptureList:
+    """Returns the captures with their subscribers, snapshots and problems.
+
+    Needs the role outbox_relay or outbox_reader. Without `payloads`, the problems quote no part of one.
+    """
+    defined = await defined_captures(database)
+    [(faulty_jobs,)] = await database.fetch("capture_faults", {"destination": FAULT_DESTINATION, "cap": FAULTS_COUNTED})
+    if not defined:
+        return CaptureList([], faulty_jobs)
+    topics = [f"{capture.topic}.{each}" for capture in defined for each in EVENTS]
+    registry, routed, snapshots, marked = await database.transact(
+        ("registry", {}),
+        ("routed_topics", {}),
+        ("snapshots", {}),
+        ("capture_omitted", {"topics": topics, "jobs": _NEWEST_JOBS}),
+    )
+    destinations = {each.name: each.topics for each in registry if not each.retired}
+    catalogue = {each.name for each in routed}
+
+    def described(capture: Capture) -> Capture:
+        by_topic = rules.subscribers(capture, destinations, catalogue)
+        own = [each.into(CaptureSnapshot) for each in snapshots if each.topic == capture.topic]
+        omitted = [
+            (each.events, json.loads(each.why) if payloads else None) for each in marked if each.topic == capture.topic
+        ]
+        return replace(
+            capture,
+            subscribers=sorted({name for names in by_topic.values() for name in names}),
+            snapshots=own,
+            omitted=sum(events for events, _ in omitted),
+            problems=[
+                *capture.problems,
+                *rules.warnings(capture, by_topic, own),
+                *(rules.omitted(capture.table, events, why, among=_NEWEST_JOBS) for events, why in omitted),
+            ],
+        )
+
+    return CaptureList([described(each) for each in defined], faulty_jobs)
+
+
+async def defined_captures(database: Database) -> list[Capture]:
+    """Returns the captures with the problems that the catalog shows. outbox_producer may read these."""
+    captures = await captures_with_faults(database)
+    rows = await database.fetch("capture_cautions", {}) if captures else []
+    cautions = {row.table: list(rules.cautions(row.table, row.into(CaptureCautions))) for row in rows}
+    return [replace(each, problems=[*each.problems, *cautions.get(each.table, ())]) for each in captures]
+
+
+async def captures_with_faults(database: Database) -> list[Capture]:
+    """Returns the captures, with only those of their problems that stop or falsify events."""
+    rows = await database.fetch("captures", {})
+    sending = defaultdict[str, list[str]](list)
+    for row in rows:
+        if row.successor is None:
+            sending[row.topic].append(row.table)
+    return [_with_faults(row, sending[row.topic]) for row in rows]
+
+
+def _with_faults(row: Row, with_its_topic: Sequence[str]) -> Capture:
+    faults = rules.faults(
+        row.into(CaptureDefinition),
+        enabled=row.enabled,
+        missing=row.missing,
+        key_is_primary=row.key_is_primary,
+        successor=row.successor,
+        is_its_partition=bool(row.is_its_partition),
+    )
+    problems = list(faults)
+    if row.successor is None and (others := [each for each in with_its_topic if each != row.table]):
+        problems.append(rules.shared_topic(row.into(CaptureDefinition), others))
+    return row.into(Capture, subscribers=None, snapshots=None, omitted=None, problems=problems)

@@ -1,0 +1,1 @@
+"""What commands need with several databases, or with one that sleeps."""

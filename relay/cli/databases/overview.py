@@ -1,0 +1,157 @@
+"""Formats `relay status` for several databases: the troubled ones first, in a screen or two however many there are."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+
+from relay.cli.findings_output import merged_lines
+from relay.cli.output import json_line, table
+from relay.databases.fan_out import Done, Duplicate, Outcome
+from relay.databases.findings import of_unread
+from relay.endpoints import counts as endpoint_counts
+from relay.errors import SchemaError
+from relay.model.finding import Code, Finding, worst_first
+from relay.operator.status.snapshot import DestinationStatus, Status
+from relay.text.commands import on_database
+from relay.text.counts import counted, some_of
+from relay.text.escaping import escaped
+from relay.text.times import duration, instant
+
+#: How many databases get a row.
+SHOWN = 20
+_COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S", "LATE")
+# A finding in the few words of a row. The others have their code.
+_TROUBLES: Mapping[Code, str] = {
+    "no_replica": "no replica serves it",
+    "jobs_overdue": "jobs are late",
+    "dead_letters": "dead letters",
+    "jobs_unrouted": "unrouted jobs",
+    "proxy_down": "the proxy of the endpoints does not work",
+    "endpoints_failing": "many endpoints fail at once",
+    "replicas_disagree": "replicas disagree",
+    "vacuum_held_back": "vacuum is held back",
+    "table_aged": "the job table needs maintenance",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Seen:
+    """One database and its findings, which `troubles` has in a few words. Without a `status`, `error` says why."""
+
+    database: str
+    findings: list[Finding]
+    troubles: list[str]
+    status: Status | None = None
+    error: str | None = None
+
+    @property
+    def rank(self) -> tuple[bool, ...]:
+        """The sort key, by which databases that may deliver nothing come first."""
+        return self.status is not None, bool(self.status and self.status.is_served), not self.troubles
+
+
+def seen(outcomes: Mapping[str, Outcome[Status]], copies: Mapping[str, Finding]) -> list[Seen]:
+    """Returns the databases, the troubled ones first."""
+    return sorted((_seen(name, each, copies.get(name)) for name, each in outcomes.items()), key=lambda each: each.rank)
+
+
+def _seen(name: str, outcome: Outcome[Status], copy: Finding | None) -> Seen:
+    if isinstance(outcome, Done):
+        status = outcome.result
+        findings = worst_first([*status.findings, *([copy] if copy else [])])
+        remarks = {each.name: each.remark for each in status.destinations}
+        return Seen(name, findings, list(dict.fromkeys(_trouble(each, remarks) for each in findings)), status)
+    findings = [of_unread(name, outcome)]
+    if isinstance(outcome, Duplicate):
+        return Seen(name, findings, [f"the same database as {outcome.of}"], error=outcome.sentence)
+    unusable = "its schema is not this version's" if isinstance(outcome.error, SchemaError) else "cannot be read"
+    error = on_database(str(outcome.error), name)
+    return Seen(name, findings, ["did not answer" if outcome.unreachable else unusable], error=error)
+
+
+def _trouble(found: Finding, remarks: Mapping[str, str | None]) -> str:
+    """Returns a finding in the few words of a table row. `remarks` has the remark of each destination."""
+    if found.code in _TROUBLES:
+        return _TROUBLES[found.code]
+    if found.code == "destination_unregistered" and not remarks:
+        return "no destination is registered"
+    words = found.code.removeprefix("destination_").replace("_", " ")
+    return f"{found.subject}: {remarks.get(found.subject) or words}" if found.destination else words
+
+
+def seen_json(each: Seen, of_list: Sequence[Finding]) -> str:
+    """The line of a database without an error also has all keys of a single database's status.
+
+    The findings about the list are in each line, since every line is that of a database.
+    """
+    own = {"database": each.database, "troubles": each.troubles, "error": each.error}
+    findings = [asdict(found.in_database(each.database)) for found in worst_first([*of_list, *each.findings])]
+    return json_line(own | (asdict(replace(each.status, findings=[])) if each.status else {}) | {"findings": findings})
+
+
+def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding]) -> str:
+    """A table of the first databases, one of the destinations with their sums over all databases, and the findings."""
+    findings = merged_lines({"": of_list, **{each.database: each.findings for each in databases}})
+    if not databases:
+        return "\n".join(["no database", *findings[:-1]])
+    lines = table([("DATABASE", *_COUNTS, "REPLICAS", ""), *map(_database_row, databases[:SHOWN])])
+    hidden = databases[SHOWN:]
+    for troubled, word in ((True, "with"), (False, "without")):
+        if names := [each.database for each in hidden if bool(each.troubles) == troubled]:
+            lines.append(f"{len(names):,} more {word} trouble: {some_of(names)}")
+    statuses = [each.status for each in databases if each.status]
+    by_name: dict[str, list[DestinationStatus]] = {}
+    for status in statuses:
+        for each in status.destinations:
+            by_name.setdefault(each.name, []).append(each)
+    if by_name:
+        rows = [(name, *_sums(parts), _paused(parts)) for name, parts in sorted(by_name.items())]
+        lines += ["", *table([("DESTINATION", *_COUNTS, ""), *rows])]
+    troubled_count = sum(bool(each.troubles) for each in databases)
+    total = f"{counted(len(databases), 'database')}, {troubled_count:,} with trouble"
+    if ages_s := [status.asleep.seen_age_s for status in statuses if status.asleep]:
+        total += f", {len(ages_s):,} asleep and seen within {duration(max(ages_s))}"
+    if times := [status.counted_at for status in statuses if status.counted_at and status.has_large_numbers]:
+        total += f", counted since {instant(min(times))}"
+    total += "; `relay status --database NAME` shows one in full"
+    return "\n".join([*lines, *(findings or [""]), *_endpoints(statuses), total])
+
+
+def _database_row(each: Seen) -> tuple[str, ...]:
+    status, remarks = each.status, [*each.troubles[:3], *(["…"] if each.troubles[3:] else [])]
+    if status and status.asleep:
+        remarks.append(f"asleep, last seen {duration(status.asleep.seen_age_s)} ago")
+    remark = escaped("; ".join(remarks))
+    if status is None:
+        return (each.database, *("-" for _ in _COUNTS), "-", remark)
+    return (each.database, *_sums(status.destinations), str(len(status.replicas)), remark)
+
+
+def _sums(parts: Sequence[DestinationStatus]) -> tuple[str, ...]:
+    """Returns the cells of `_COUNTS`, summed over destinations."""
+
+    def total(field: str, form: str = "d") -> str:
+        more = any(field in each.capped for each in parts)
+        return f"{sum(getattr(each, field) for each in parts):{form}}{'+' if more else ''}"
+
+    ages_s = [each.oldest_due_age_s for each in parts if each.oldest_due_age_s is not None]
+    late_s = [each.outlook.late_s for each in parts if each.outlook and each.outlook.late_s is not None]
+    return (
+        total("due"),
+        duration(max(ages_s)) if ages_s else "-",
+        total("later"),
+        total("running"),
+        total("blocked"),
+        total("dead"),
+        total("done_per_s", ".1f"),
+        duration(max(late_s)) if late_s else "-",
+    )
+
+
+def _paused(parts: Sequence[DestinationStatus]) -> str:
+    paused = sum(bool(each.paused_why) for each in parts)
+    return f"paused in {paused:,} of {counted(len(parts), 'database')}" if paused else ""
+
+
+def _endpoints(statuses: Sequence[Status]) -> list[str]:
+    counts = [each.endpoints.counts for each in statuses if each.endpoints]
+    return [endpoint_counts.line(endpoint_counts.summed(counts))] if counts else []

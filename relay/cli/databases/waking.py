@@ -1,0 +1,81 @@
+"""Wakes the database that a command changes, since no replica notices a change in one that sleeps."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import click
+
+from relay.cli.voice import remark
+from relay.config import Settings
+from relay.errors import ConfigError
+from relay.tasks import cancel
+
+if TYPE_CHECKING:
+    from relay.databases.wake_client import Unwoken
+
+_FAILURES = "relay.wake_failures"
+# A long command makes jobs due step by step, and a snapshot even waits for their delivery.
+_EVERY_S = 1.0
+
+
+@dataclass(slots=True)
+class _Failures:
+    """What the databases of one command share."""
+
+    is_told: bool = False
+    # Otherwise an address that is silent would cost its timeout for each of a thousand databases.
+    has_given_up: bool = False
+
+
+@contextlib.asynccontextmanager
+async def waking(settings: Settings, *, changes: bool = True) -> AsyncIterator[None]:
+    """Sends a wake request to `web.wake_url`, if that is set, each second and at the end; none unless it `changes`.
+
+    The first failure of a command causes a remark, and none changes its exit code.
+    """
+    if not (changes and settings.web.wake_url):
+        yield
+        return
+    failures = click.get_current_context().meta.setdefault(_FAILURES, _Failures())
+    repeating = asyncio.create_task(_repeat(settings, failures))
+    may_have_changed = False
+    try:
+        yield
+        may_have_changed = True
+    except Exception as error:
+        # A change that fails may have committed a part.
+        may_have_changed = not isinstance(error, click.Abort)
+        raise
+    finally:
+        await cancel([repeating])
+        if may_have_changed and not failures.has_given_up and (unwoken := await _wake(settings, failures)):
+            failures.has_given_up |= not unwoken.is_unknown
+
+
+async def _repeat(settings: Settings, failures: _Failures) -> None:
+    while True:
+        await asyncio.sleep(_EVERY_S)
+        await _wake(settings, failures)
+
+
+async def _wake(settings: Settings, failures: _Failures) -> "Unwoken | None":
+    if (unwoken := await _send(settings)) and not failures.is_told:
+        failures.is_told = True
+        remark(f"warning: the wake request failed, so the change may wait for the next visit: {unwoken.why}")
+    return unwoken
+
+
+async def _send(settings: Settings) -> "Unwoken | None":
+    from relay.databases.wake_client import Unwoken, WakeClient  # noqa: PLC0415 - most commands send no request
+
+    try:
+        address = settings.resolved_wake_address()
+    except ConfigError as error:
+        return Unwoken(str(error).splitlines()[0])
+    if address is None:
+        return None
+    with contextlib.closing(WakeClient(address)) as client:
+        return await client.wake(settings.database.name)

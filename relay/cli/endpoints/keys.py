@@ -1,0 +1,92 @@
+"""The commands for the signing secrets of endpoints, and for the keys that encrypt them."""
+
+import click
+
+from relay.cli import output
+from relay.cli.databases.choice import work_on_all
+from relay.cli.endpoints import text
+from relay.cli.endpoints.session import change_options, name_argument, of_endpoint, policy_of, secret_option
+from relay.cli.options import dry_run_option, json_option
+from relay.cli.progress import ProgressDisplay
+from relay.cli.runner import async_command, load_settings, open_database
+from relay.cli.voice import remark
+from relay.config import Settings
+from relay.operator.endpoints import rotation
+from relay.operator.endpoints.rekey import Rekeyed
+from relay.operator.endpoints.rekey import rekey as rekey_all
+from relay.text.counts import counted
+
+
+def _print(current: rotation.CurrentSecret, *, as_json: bool) -> None:
+    click.echo(output.as_json(current) if as_json else current.secret)
+    if not as_json and (sentence := text.secret_remark(current)):
+        remark(sentence)
+
+
+@click.command(name="secret")
+@name_argument
+@json_option
+@async_command
+async def show_secret(context: click.Context, *, name: str, as_json: bool) -> None:
+    """Print the signing secret of an endpoint.
+
+    \b
+    Example: relay endpoint secret ep.3f9c0a51d2e47b8816aa
+    """
+    async with of_endpoint(context, name) as scope:
+        _print(await rotation.show_secret(scope, name), as_json=as_json)
+
+
+@click.command()
+@name_argument
+@secret_option
+@click.option("--now", is_flag=True, help="The earlier secrets stop signing at once, for example after a leak.")
+@change_options
+@async_command
+async def rotate(
+    context: click.Context, *, name: str, secret: str | None, now: bool, by: str, why: str | None, as_json: bool
+) -> None:
+    """Give an endpoint a new signing secret, and print it. The earlier one signs too for endpoints.rotation_overlap_s.
+
+    \b
+    Example: relay endpoint rotate ep.3f9c0a51d2e47b8816aa
+    """
+    async with of_endpoint(context, name, by, why) as scope:
+        _print(await rotation.rotate(scope, name, secret=secret, overlap_s=0 if now else None), as_json=as_json)
+
+
+@click.command()
+@dry_run_option
+@change_options
+@async_command
+async def rekey(context: click.Context, *, dry_run: bool, by: str, why: str | None, as_json: bool) -> int:
+    """Encrypt all endpoints with the first of endpoints.keys, which every replica must have already.
+
+    Deliveries continue. It can be interrupted, and run again. Exits with 5 if an endpoint still needs another key.
+
+    \b
+    Example: relay endpoint rekey --why "yearly rotation"
+    """
+    settings = load_settings(context)
+    policy = policy_of(settings)
+
+    async def work(own: Settings) -> int:
+        async with open_database(own, changes=not dry_run) as database:
+            with ProgressDisplay() as progress:
+                done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run, progress=progress)
+        return _report_rekey(done, dry_run=dry_run, as_json=as_json)
+
+    return await work_on_all(context, settings, work)
+
+
+def _report_rekey(done: Rekeyed, *, dry_run: bool, as_json: bool) -> int:
+    sentence = f"{counted(done.rekeyed, 'endpoint')} {'would be ' if dry_run else ''}encrypted with key {done.key_id}"
+    output.print_result(done, sentence, json=as_json)
+    if done.locked:
+        remark(f"{counted(done.locked, 'endpoint')} left: locked by another session; run this again")
+    if done.unreadable:
+        remark(f"{counted(done.unreadable, 'endpoint')} left: no key in endpoints.keys decrypts them; add their key")
+    return 5 if done.locked or done.unreadable else 0
+
+
+COMMANDS = (show_secret, rotate, rekey)

@@ -1,0 +1,112 @@
+"""Formats the results of `relay endpoint` for people."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from relay.cli.output import capped, table
+from relay.endpoints.erasure import ErasedTenant
+from relay.operator.endpoints.history import EndpointJob
+from relay.operator.endpoints.oversight import FoundEndpoint
+from relay.operator.endpoints.rotation import CurrentSecret
+from relay.operator.endpoints.viewing import COUNT_CAP, Endpoint
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import instant
+
+if TYPE_CHECKING:
+    from relay.operator.endpoints.trial import Trial  # imports HTTP; see relay.cli.serve.run
+
+
+def endpoint_text(endpoint: Endpoint) -> str:
+    """Why the endpoint's deliveries wait, and its settings."""
+    missed = endpoint.missed_from and f"{instant(endpoint.missed_from)} to {instant(endpoint.missed_until)}"
+    failing = endpoint.state == "active" and endpoint.failing_since
+    state = (
+        f"failing since {instant(failing)}" if failing else f"{endpoint.state} since {instant(endpoint.state_since)}"
+    )
+    facts = [
+        ("tenant", endpoint.tenant),
+        ("url", endpoint.url),
+        ("origin", None if endpoint.url else endpoint.origin),
+        ("headers", ", ".join(endpoint.header_names or ())),
+        ("description", endpoint.description),
+        ("topics", ", ".join(endpoint.topics)),
+        ("filter", endpoint.filter_text),
+        ("on_dead", endpoint.on_dead),
+        ("state", state),
+        ("last error", endpoint.failing_why),
+        ("got no jobs", missed),
+        ("waiting", capped(endpoint.waiting, COUNT_CAP)),
+        ("dead", capped(endpoint.dead, COUNT_CAP)),
+        ("blocked by job", endpoint.blocking_job),
+        ("next try", endpoint.next_try_at and instant(endpoint.next_try_at)),
+    ]
+    head = click.style(escaped(f"{endpoint.name}: {endpoint.why}"), bold=True)
+    return "\n".join([head, "", *table([(f"  {name}", escaped(str(value))) for name, value in facts if value])])
+
+
+def found_text(endpoints: Sequence[FoundEndpoint]) -> str:
+    """The table of `relay endpoint list`."""
+    rows = [
+        (
+            each.name,
+            escaped(each.tenant),
+            each.condition,
+            instant(each.failing_since) if each.failing_since else "-",
+            capped(each.waiting, each.cap),
+            capped(each.dead, each.cap),
+            escaped(each.origin),
+            escaped(", ".join(each.topics)),
+            escaped(each.failing_why or "-"),
+        )
+        for each in endpoints
+    ]
+    head = ("NAME", "TENANT", "STATE", "FAILING SINCE", "WAITING", "DEAD", "ORIGIN", "TOPICS", "LAST ERROR")
+    return "\n".join(table([head, *rows])) if rows else "no endpoint matches"
+
+
+def secret_remark(current: CurrentSecret) -> str | None:
+    """Until when the earlier secrets sign, if any does."""
+    ends = current.previous_until
+    return f"{counted(len(ends), 'earlier secret')} still signing until {instant(max(ends))}" if ends else None
+
+
+def jobs_text(jobs: Sequence[EndpointJob]) -> str:
+    """The table of `relay endpoint jobs`."""
+    rows = [
+        (
+            str(each.id),
+            f"discarded: {each.discard_reason}" if each.discard_reason else each.status,
+            each.topic,
+            escaped(each.entity_key or "-"),
+            f"{each.attempts} of {each.max_attempts}",
+            instant(each.created_at),
+            escaped(each.error or "-"),
+        )
+        for each in jobs
+    ]
+    head = ("ID", "STATUS", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "ERROR")
+    return "\n".join(table([head, *rows])) if rows else "no job matches"
+
+
+def trial_text(trial: "Trial") -> str:
+    """The outcome of a test event, the start of the response, and the headers of the request."""
+    start = f"{trial.endpoint}, {trial.topic}, after {trial.duration_s:.3f} s"
+    if trial.delivered:
+        outcome = click.style(f"{start}: delivered, status {trial.status}", fg="green")
+    else:
+        outcome = click.style(f"{start}: not delivered, {escaped(trial.error or '')}", fg="red")
+    response = [f"response: {escaped(trial.response)}"] if trial.response else []
+    headers = [escaped(f"  {name}: {value}") for name, value in trial.request_headers.items()]
+    return "\n".join([outcome, *response, "request headers:", *headers])
+
+
+def erased_text(erased: ErasedTenant, *, dry_run: bool) -> str:
+    """The counts of an erasure, or of its dry run."""
+    would = "would be " if dry_run else ""
+    return (
+        f"{counted(erased.endpoints, 'endpoint')} and {counted(erased.deleted, 'job')} {would}deleted, "
+        f"{counted(erased.erased, 'job')} of configured destinations {would}erased"
+    )

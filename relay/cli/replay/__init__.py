@@ -1,0 +1,1 @@
+"""`relay replay` and `relay backfill`."""

@@ -1,0 +1,132 @@
+"""`relay backfill`."""
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+import click
+
+from relay.cli import output
+from relay.cli.databases.choice import one_database
+from relay.cli.options import all_of, complete_destination, json_option, since_option, topic_option, why_option
+from relay.cli.progress import ProgressDisplay
+from relay.cli.runner import actor, async_command, open_database, stop_on_signal
+from relay.cli.voice import addressed, remark
+from relay.config import Settings
+from relay.errors import RelayError
+from relay.operator.destinations.registry import no_such_destination
+from relay.operator.jobs.selection import Selection
+from relay.operator.replay.backfill import Backfiller
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import TimeRange
+
+
+@dataclass(frozen=True, slots=True)
+class _Copied:
+    """The result of a backfill. `late` copies are out of order; with `paused_why` the destination stays paused.
+
+    `lacking` jobs were not copied, since a rule had discarded them at the source.
+    """
+
+    destination: str
+    copied: int
+    late: int
+    paused_why: str | None
+    lacking: int
+
+    def text(self, source: str) -> str:
+        """The result as a sentence."""
+        name = self.destination
+        text = f"{name} is registered, and gets {counted(self.copied, 'past job')} of {source} first"
+        if self.late:
+            text += f"; {self.late:,} of them out of order, with Relay-Redrive: true"
+        if self.paused_why is not None:
+            resume = addressed(f"`relay resume {name}` resumes deliveries")
+            text += f"; it stays paused: {escaped(self.paused_why)}; {resume}"
+        return text
+
+
+@dataclass(frozen=True, slots=True)
+class _Removed:
+    """The result of an abort."""
+
+    destination: str
+    removed: int
+
+
+@click.command()
+@click.argument("new", metavar="NEW", shell_complete=complete_destination)
+@click.option("--from", "source", metavar="OTHER", help="The destination whose jobs NEW gets.")
+@click.option("--force", is_flag=True, help="Also copy jobs of entities of which NEW was already sent later jobs.")
+@click.option("--abort", is_flag=True, help="Undo a backfill that has not ended, as if it had not begun.")
+@all_of(topic_option, since_option("Inserted"), why_option, json_option)
+@async_command
+async def backfill(
+    context: click.Context,
+    *,
+    new: str,
+    source: str | None,
+    force: bool,
+    abort: bool,
+    topic: str | None,
+    since: datetime | timedelta | None,
+    why: str | None,
+    as_json: bool,
+) -> None:
+    """Register NEW and give it the jobs that OTHER got, in the order of each entity.
+
+    NEW must be configured. If `relay sync` has registered it, it gets only the jobs that it lacks. The command is
+    refused if NEW was already sent later jobs of their entities; --force sends those past jobs with
+    Relay-Redrive: true.
+
+    Producers are not interrupted. NEW is paused until all past jobs are copied. After an interruption, the same command
+    continues.
+
+    \b
+    Example: relay backfill archive --from billing --since 7d
+    Example: relay backfill archive --abort
+    """
+    if abort == (source is not None) or (abort and (topic or since or force)):
+        raise click.UsageError("pass --from, or --abort without a selection")
+    settings = await one_database(context)
+    if source is None:
+        await _abort(settings, new, why=why, as_json=as_json)
+        return
+    configured = {each.name: each for each in settings.resolved_destinations()}
+    if new not in configured:
+        raise RelayError(no_such_destination(new, configured))
+    if not (done_s := settings.retention.done_s):
+        raise RelayError("retention.done_s is 0: delivered jobs are not kept, so they cannot be copied")
+    async with open_database(settings, changes=True) as database:
+        progress = ProgressDisplay()
+        backfiller = Backfiller(database, actor=actor(), tell=progress.remark, progress=progress)
+        with progress, stop_on_signal(backfiller.stop):
+            ended = await backfiller.run(
+                configured[new],
+                Selection(destination=source, topic=topic, since=since),
+                generation=settings.registry.generation,
+                why=why,
+                force=force,
+                kept_s=min(done_s, configured[new].retention.done_s or done_s),
+            )
+    copied = _Copied(new, ended.copied, ended.late, ended.pause_why, ended.lacking)
+    time_range = TimeRange(ended.since, None) if ended.since else None
+    click.echo(output.as_json(copied, time_range) if as_json else copied.text(source))
+    if copied.lacking:
+        remark(
+            f"warning: {new} lacks {counted(copied.lacking, 'past job')} that {source} had discarded as expired, "
+            f"superseded or filtered; see `relay job list --destination {source} --status discarded`"
+        )
+
+
+async def _abort(settings: Settings, name: str, *, why: str | None, as_json: bool) -> None:
+    async with open_database(settings, changes=True) as database:
+        progress = ProgressDisplay()
+        backfiller = Backfiller(database, actor=actor(), tell=progress.remark, progress=progress)
+        state = await backfiller.state(name)
+        with progress, stop_on_signal(backfiller.stop):
+            jobs = await backfiller.abort(name, why=why)
+    text = f"{name} is not registered any more; {counted(jobs, 'waiting job')} removed"
+    if state is not None and state.phase is not None:
+        text = f"{name} stays registered, with its own jobs; {counted(jobs, 'copy', 'copies')} removed"
+    click.echo(output.as_json(_Removed(name, jobs)) if as_json else text)

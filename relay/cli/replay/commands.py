@@ -1,0 +1,147 @@
+"""The commands that send delivered jobs again."""
+
+from typing import Any
+
+import click
+
+from relay.cli import output
+from relay.cli.bulk import announce_range
+from relay.cli.databases.choice import one_database
+from relay.cli.groups import Verbs
+from relay.cli.lists import Found, print_list
+from relay.cli.options import (
+    all_of,
+    by_option,
+    dry_run_option,
+    filter_options,
+    json_option,
+    why_option,
+    yes_option,
+)
+from relay.cli.progress import ProgressDisplay
+from relay.cli.replay.output import plan_text, replay_text, replays_text
+from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
+from relay.cli.voice import remark
+from relay.config import Settings
+from relay.model.delivery import LARGEST_ID
+from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import RATE_PER_S, Replay, Replays
+from relay.text.counts import counted
+
+_ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))
+
+
+@click.group(cls=Verbs, invoke_without_command=True)
+@all_of(*filter_options("Delivered"))
+@click.option("--limit", type=click.IntRange(min=1), help="Select at most this many jobs, the oldest deliveries first.")
+@click.option(
+    "--rate",
+    "rate_per_s",
+    type=click.FloatRange(0.01, 100_000),
+    default=RATE_PER_S,
+    show_default=True,
+    help="Send about this many jobs per second.",
+)
+@all_of(dry_run_option, yes_option, by_option, why_option, json_option)
+@click.pass_context
+def replay(context: click.Context, /, **options: Any) -> None:
+    """Send delivered jobs of a destination again, in the order of each entity.
+
+    They have the same keys and bytes, and the header Relay-Redrive: true. New jobs of an entity wait until its replayed
+    ones are done. The replicas do the work; the command returns at once.
+
+    \b
+    Example: relay replay --destination search --since 6h --why "restored from a backup" --dry-run
+    Example: relay replay list
+    """
+    if context.invoked_subcommand is None:
+        context.invoke(_start, **options)
+    elif given := [
+        name for name in options if context.get_parameter_source(name) is not click.core.ParameterSource.DEFAULT
+    ]:
+        raise click.UsageError(f"{', '.join(given)}: not an option of `relay replay {context.invoked_subcommand}`")
+
+
+@async_command
+async def _start(
+    context: click.Context,
+    /,
+    *,
+    rate_per_s: float,
+    dry_run: bool,
+    yes: bool,
+    by: str,
+    why: str | None,
+    as_json: bool,
+    **selected: Any,
+) -> int:
+    if selected["destination"] is None:
+        raise click.UsageError("pass --destination: its delivered jobs are sent again")
+    require_confirmation(dry_run=dry_run, yes=yes)
+    settings = await one_database(context)
+    async with open_database(settings, changes=not dry_run) as database:
+        selection, time_range = await announce_range(database, Selection(**selected), "delivered")
+        replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
+        with ProgressDisplay() as progress:
+            plan = await replays.plan(selection, progress)
+        for sentence in plan.remarks:
+            remark(sentence)
+        if dry_run:
+            click.echo(output.as_json(plan) if as_json else plan_text(plan, rate_per_s))
+            return 5 if plan.refused else 0
+        if not yes:
+            click.echo(plan_text(plan, rate_per_s), err=True)
+            click.confirm(f"Send {counted(plan.jobs, 'job')} again?", abort=True, err=True)
+        started = await replays.start(plan, selection, rate_per_s=rate_per_s, why=why)
+    click.echo(output.as_json(started, time_range) if as_json else replay_text(started))
+    return 5 if plan.refused else 0
+
+
+@replay.command(name="list")
+@json_option
+@async_command
+async def list_(context: click.Context, *, as_json: bool) -> int:
+    """List the newest 100 replays and their progress.
+
+    \b
+    Example: relay replay list
+    """
+
+    async def read(settings: Settings) -> Found[Replay]:
+        async with open_database(settings) as database:
+            return Found(await Replays(database).list())
+
+    return await print_list(context, load_settings(context), read, replays_text, as_json=as_json)
+
+
+@replay.command()
+@_ID
+@json_option
+@async_command
+async def show(context: click.Context, *, replay_id: int, as_json: bool) -> None:
+    """Show a replay and its progress.
+
+    \b
+    Example: relay replay show 3
+    """
+    async with open_database(await one_database(context)) as database:
+        found = await Replays(database).show(replay_id)
+    click.echo(output.as_json(found) if as_json else replay_text(found))
+
+
+@replay.command()
+@_ID
+@all_of(dry_run_option, by_option, why_option, json_option)
+@async_command
+async def stop(
+    context: click.Context, *, replay_id: int, dry_run: bool, by: str, why: str | None, as_json: bool
+) -> None:
+    """Stop a replay. Its unsent jobs get back the status done and their original times.
+
+    \b
+    Example: relay replay stop 3
+    """
+    async with open_database(await one_database(context), changes=not dry_run) as database:
+        stopped = await Replays(database, actor=by).stop(replay_id, why=why, dry_run=dry_run)
+    text = stopped.if_stopped if dry_run else replay_text(stopped)
+    click.echo(output.as_json(stopped) if as_json else text)

@@ -1,0 +1,139 @@
+"""The section `databases`, and the connection settings of each database that it names or lists.
+
+The text below a key is its description in docs/reference/configuration.md.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Annotated
+
+from pydantic import Field
+
+from relay.config.databases.list_validation import HOST, Listed
+from relay.config.dsn import holds_secret
+from relay.config.errors import KeyPath, KeyProblem
+from relay.config.secrets import Secret
+from relay.config.sections import DatabaseSection, Section
+from relay.config.value_types import Dsn, Name, Reference, Seconds, matching
+
+_HostPattern = Annotated[str, matching(rf"(\*\.)?{HOST.pattern}", "a host name, *.domain or an IP address")]
+
+
+class NamedDatabase(Section):
+    """One of several databases. Its name is sent to receivers, so never give it to another database."""
+
+    dsn: Dsn
+    """Connection string, as for `database.dsn`."""
+    password: Reference | None = None
+    """Password for `dsn` and `listen_dsn`. Default: `database.password`, unless the connection string has one."""
+    listen_dsn: Dsn | None = None
+    """Connection string for LISTEN, needed if `dsn` leads to a pooler in transaction mode. Default: `dsn`."""
+
+
+class ListedDatabases(Section):
+    """Databases that a query returns. They join and leave while the replicas run."""
+
+    dsn: Dsn | None = None
+    """Connection string of the database in which `query` runs. Required."""
+    password: Reference | None = None
+    """Password for `dsn`. Default: `database.password`, unless the connection string has one."""
+    query: Annotated[str, Field(min_length=1, max_length=10_000)] | None = None
+    """A SELECT with one row for each database, at most 10,000. It has the column `name`, and at least one of `host`,
+    `port` and `dbname`, which replace those of `base_dsn` unless they are NULL. Required."""
+    base_dsn: Dsn | None = None
+    """Connection string of the listed databases, with their user and TLS settings. Default: `dsn` and `password`."""
+    base_password: Reference | None = None
+    """Password for `base_dsn` and `base_listen_dsn`. Default: `database.password`, unless the connection string has
+    one."""
+    base_listen_dsn: Dsn | None = None
+    """The same for LISTEN, needed if `base_dsn` leads to a pooler in transaction mode. A row's `port` applies to it
+    only if neither of the two has a port. Default: `base_dsn`."""
+    hosts: tuple[_HostPattern, ...] = ()
+    """The hosts that a row may name, such as `db-1.internal` or `*.db.internal`. Each of them gets the relay's
+    password, or a token of `database.identity`. Default: none."""
+    every_s: Seconds = 10.0
+    """Pause between two runs of the query."""
+
+    @property
+    def is_present(self) -> bool:
+        """Whether any key is written."""
+        return bool(self.model_fields_set)
+
+
+class DatabasesSection(Section):
+    """Several databases in place of `database.dsn`. The other keys of `database` apply to each of them."""
+
+    named: dict[Name, NamedDatabase] = Field(default={})
+    """Databases by name."""
+    listed: ListedDatabases = ListedDatabases()
+
+    @property
+    def is_present(self) -> bool:
+        """Whether it names or lists databases."""
+        return bool(self.named) or self.listed.is_present
+
+    def connections(self) -> Iterator[tuple[KeyPath, Secret, KeyPath, Secret | None]]:
+        """Yield each connection string with its own password, each after its path."""
+        for name, each in self.named.items():
+            yield from _connections(("databases", "named", name), each, dsn="password", listen_dsn="password")
+        passwords = {"dsn": "password", "base_dsn": "base_password", "base_listen_dsn": "base_password"}
+        yield from _connections(("databases", "listed"), self.listed, **passwords)
+
+
+def _connections(
+    path: KeyPath, section: Section, **passwords: str
+) -> Iterator[tuple[KeyPath, Secret, KeyPath, Secret | None]]:
+    for key, password in passwords.items():
+        if dsn := getattr(section, key):
+            yield (*path, key), dsn, (*path, password), getattr(section, password)
+
+
+def named(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
+    """Return the settings of each named database, in the order of the file."""
+    return {
+        name: _own(common, each.dsn, each.password, each.listen_dsn).of(name, {}, f"databases.named.{name}.")
+        for name, each in databases.named.items()
+    }
+
+
+def control(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
+    """Return the settings of the database in which the query runs."""
+    return _own(common, section.dsn, section.password, None).of("", {}, "databases.listed.")
+
+
+def listed(common: DatabaseSection, section: ListedDatabases, rows: Iterable[Listed]) -> dict[str, DatabaseSection]:
+    """Return the settings of the databases in these rows of the list."""
+    dsn = section.base_dsn or section.dsn
+    password = section.base_password or (None if section.base_dsn else section.password)
+    return {
+        row.name: _own(common, dsn, password, section.base_listen_dsn).of(
+            row.name, row.address, "databases.listed.base_"
+        )
+        for row in rows
+    }
+
+
+def _own(
+    common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None
+) -> DatabaseSection:
+    if password is None and dsn is not None and not holds_secret(dsn.get_secret_value()):
+        password = common.password
+    return common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn})
+
+
+def problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:
+    """Yield a problem for each rule between the sections `database` and `databases` that is broken."""
+    if not databases.is_present:
+        return
+    for key in ("dsn", "listen_dsn"):
+        if getattr(common, key):
+            text = "is for a single database, but {other} is set too; name this database there, and remove this key"
+            yield KeyProblem(("database", key), text, ("databases",))
+    for key in ("dsn", "query"):
+        if databases.listed.is_present and getattr(databases.listed, key) is None:
+            yield KeyProblem(("databases", "listed", key), "not set, and there is no default")
+    for path, dsn, password_path, password in databases.connections():
+        for place, secret in ((path, dsn), (password_path, password)):
+            if secret and secret.fault:
+                yield KeyProblem(place, secret.fault)
+        if password and holds_secret(dsn.get_secret_value()):
+            yield KeyProblem(password_path, "{other} contains a password too; remove one of the two", path)

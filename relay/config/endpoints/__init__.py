@@ -1,0 +1,1 @@
+"""The section `endpoints`, and its keys for encryption."""

@@ -1,1 +1,0 @@
-"""What a running replica reads and writes, as methods that take and return values."""

@@ -1,0 +1,145 @@
+"""Decides which database claims next for one destination, and wakes it. The rules are `Rota` and `Waitlist`."""
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping
+
+from relay.databases.claim_order import Rota
+from relay.databases.server_limits import Places
+from relay.databases.waitlist import LAPSE_S, Waitlist
+from relay.engine.dispatch.queue import DestinationQueue
+
+# A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
+QUICK_S = 0.1
+_SLOW_S = 0.5
+# While the waitlist is not empty, it is checked when the destination's wait ends, but within these bounds.
+_SOONEST_CALL_S, _LATEST_CALL_S = 0.25, 1.0
+
+
+class Backlogs:
+    """The databases that have more due jobs for one destination.
+
+    `wake` makes a database that is awake claim. `call` does that for a database on the waitlist, and wakes it if it
+    sleeps. `places` has the limit on the awake databases at the server of each database that may sleep.
+    """
+
+    def __init__(
+        self,
+        queue: DestinationQueue,
+        places: Mapping[str, Places],
+        *,
+        wake: Callable[[str], None],
+        call: Callable[[str], None],
+    ) -> None:
+        self.queue = queue
+        self._places = places
+        self.waitlist = Waitlist(queue.flow)
+        self.quick, self.slow = Rota(QUICK_S), Rota(_SLOW_S)
+        #: The quiet databases that have more due retries than may start.
+        self.retries: dict[str, None] = {}
+        self._wake = wake
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_s = 0.0
+        self._call = call
+        self._call_timer: asyncio.TimerHandle | None = None
+
+    def rota_of(self, database: str) -> Rota | None:
+        """The line in which a database waits or has its turn; None if it is quiet."""
+        return self.quick if database in self.quick else self.slow if database in self.slow else None
+
+    def leave(self, database: str) -> None:
+        """Removes a database from both lines, and from those with due retries. It stays on the waitlist."""
+        self.quick.leave(database)
+        self.slow.leave(database)
+        self.retries.pop(database, None)
+
+    def publish(self) -> None:
+        """Tells the queue whether any database has a backlog. If so, the queue asks for a claim when a slot is free."""
+        self.queue.expect(backlog=bool(self.quick or self.slow), retry_backlog=bool(self.retries))
+
+    def bars(self, database: str, now_s: float) -> bool:
+        """Whether a database may not claim, since this destination would then keep all places of its server taken.
+
+        A request keeps its database awake, and may hang. So the last place is for other destinations, unless this one
+        answers, and has called the database.
+        """
+        if not self._needs_last_place(database):
+            return False
+        return not (self.waitlist.is_expected(database, now_s) and self.queue.flow.has_answered_lately(now_s, LAPSE_S))
+
+    def _needs_last_place(self, database: str) -> bool:
+        if (places := self._places.get(database)) is None:
+            return False
+        most = max(1, places.size - 1)
+        if self.queue.flow.in_flight + len(self.queue.waiting) < most:
+            return False
+        sending = self.queue.databases
+        return database not in sending and sum(self._places.get(each) is places for each in sending) >= most
+
+    def holds_back(self, database: str, now_s: float, *, retry: bool) -> bool:
+        """Whether this destination cannot take a database's job soon, so that the database should not stay awake."""
+        return (
+            self.queue.holds_back(now_s, retry=retry)
+            or self.waitlist.has_probe_for_other(database, now_s, retry=retry)
+            or self.bars(database, now_s)
+        )
+
+    def call(self) -> None:
+        """Wakes the databases on the waitlist whose turn has come, and repeats that until the waitlist is empty."""
+        now_s = time.monotonic()
+        if not self.queue.account.waits:
+            has_rivals = bool(self.quick.waiting(now_s) or self.slow.waiting(now_s) or self.retries)
+            answers = self.queue.flow.has_answered_lately(now_s, LAPSE_S)
+            for database in self.waitlist.call(
+                now_s, has_rivals=has_rivals, may_send=lambda each: answers or not self._needs_last_place(each)
+            ):
+                self._call(database)
+        self.call_later()
+
+    def call_later(self) -> None:
+        """Sets a timer for `call`, unless one is set or the waitlist is empty."""
+        if self.waitlist.line and self._call_timer is None:
+            flow = self.queue.flow
+            wait_s = 0.0 if flow.sifts else flow.wait_s(time.monotonic())
+            wait_s = _LATEST_CALL_S if self.queue.account.waits else wait_s
+            wait_s = min(max(wait_s, _SOONEST_CALL_S), _LATEST_CALL_S)
+            self._call_timer = asyncio.get_running_loop().call_later(wait_s, self._on_call_timer)
+
+    def close(self) -> None:
+        """Cancels the timer for `call`, because the destination was removed."""
+        if self._call_timer is not None:
+            self._call_timer.cancel()
+
+    def _on_call_timer(self) -> None:
+        self._call_timer = None
+        self.call()
+
+    def invite(self, asking: str | None = None) -> None:
+        """Gives a turn to the first database of each line. One that is `asking` for its turn need not be woken."""
+        now_s = time.monotonic()
+        for rota in (self.quick, self.slow):
+            if (database := rota.next_turn(now_s)) is not None and database != asking:
+                self._wake(database)
+        lapses_s = [rota.lapses_s for rota in (self.quick, self.slow) if rota]
+        if lapses_s and (self._timer is None or min(lapses_s) < self._timer_s):
+            self._set_timer(min(lapses_s), now_s)
+
+    def invite_retries(self) -> None:
+        """Asks the database whose retries have waited longest for a claim, if one may start."""
+        if self.retries and self.queue.has_room_for_retries(time.monotonic()):
+            database = next(iter(self.retries))
+            del self.retries[database]
+            self._wake(database)
+
+    def _set_timer(self, at_s: float, now_s: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        # The event loop's timers may be a millisecond early.
+        self._timer, self._timer_s = asyncio.get_running_loop().call_later(at_s - now_s + 0.002, self._on_lapse), at_s
+
+    def _on_lapse(self) -> None:
+        self._timer = None
+        if self.queue.wants_claim(time.monotonic()):
+            self.invite()
+        else:
+            self.publish()

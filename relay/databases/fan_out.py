@@ -1,0 +1,187 @@
+"""Does the same work on each of several databases, a few at a time, and continues past those that fail."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from relay.config.sections import DatabaseSection
+from relay.database.connection.faults import ERRORS, explained
+from relay.database.connection.probe import SilentError, UnreachableError, probe
+from relay.databases.duplicates import Identities
+from relay.errors import DatabaseUnavailableError, OutputError, RelayError
+from relay.tasks import cancel, race
+from relay.text.sentences import Advice
+
+T = TypeVar("T")
+
+#: How many databases are worked on at a time. Each takes up to three connections, and all may be on one server.
+AT_ONCE = 8
+# A database that has not answered its probe by then makes room for the next, so silent ones wait side by side.
+_LAPSE_S = 1.0
+# How long a database that has answered waits for those before it, of which one may be the same database.
+_PRECEDENCE_S = 3.0
+# A migration may take hours, so work has no time limit. It is given up after this many silent probes in a row.
+_SILENT_PROBES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Done(Generic[T]):
+    """The work has returned this."""
+
+    result: T
+
+
+@dataclass(frozen=True, slots=True)
+class Missed:
+    """The work was not done, or not finished."""
+
+    error: RelayError
+
+    @property
+    def unreachable(self) -> bool:
+        """Whether the server is away, full or silent."""
+        return isinstance(self.error, UnreachableError)
+
+
+@dataclass(frozen=True, slots=True)
+class Duplicate:
+    """The work was left to another name of the same database."""
+
+    of: str
+
+    @property
+    def sentence(self) -> Advice:
+        """A message that names the database that this one duplicates, and says how to correct the list."""
+        cause = f"the same database as {self.of}, and used only under that name"
+        return Advice(cause, "correct or remove one of the two", "; ")
+
+
+Outcome = Done[T] | Missed | Duplicate
+
+
+class FanOut(Generic[T]):
+    """One run of `work` on each of `members`. `ended` is called as soon as the outcome of a database is known."""
+
+    def __init__(
+        self,
+        members: Mapping[str, DatabaseSection],
+        work: Callable[[DatabaseSection], Awaitable[T]],
+        *,
+        at_once: int = AT_ONCE,
+        ended: Callable[[str, Outcome[T]], None] | None = None,
+    ) -> None:
+        self._members, self._work, self._ended = members, work, ended
+        self._probes, self._turns = asyncio.Semaphore(AT_ONCE), asyncio.Semaphore(at_once)
+        self._identities = Identities(members)
+        self._outcomes: dict[str, Outcome[T]] = {}
+
+    @property
+    def unfinished(self) -> list[str]:
+        """The databases without an outcome so far."""
+        return [name for name in self._members if name not in self._outcomes]
+
+    async def run(self) -> dict[str, Outcome[T]]:
+        """Returns the outcome of each database, in the order of `members`."""
+        named = [asyncio.Event() for _ in range(len(self._members) + 1)]
+        named[0].set()
+        tasks = [
+            asyncio.create_task(self._visit(section, named[at], named[at + 1]))
+            for at, section in enumerate(self._members.values())
+        ]
+        try:
+            await asyncio.gather(*tasks)
+        finally:
+            await cancel(tasks)
+        return {name: self._outcomes[name] for name in self._members}
+
+    async def _visit(self, section: DatabaseSection, before: asyncio.Event, named: asyncio.Event) -> None:
+        """Identifies one database, and runs the work on it unless it is a duplicate.
+
+        `before` is set when the earlier databases have been identified, and `named` when this one has.
+        """
+        try:
+            identity = await self._identity(section)
+        except RelayError as error:
+            self._end(section.name, Missed(error))
+            await before.wait()
+            named.set()
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_PRECEDENCE_S):
+                await before.wait()
+        self._identities.note(section.name, identity)
+        if (twin := self._identities.twin_of(section.name)) is None:
+            self._identities.use(section.name)
+        named.set()
+        self._end(section.name, await self._turn(section) if twin is None else Duplicate(twin))
+
+    async def _identity(self, section: DatabaseSection) -> str:
+        async with self._probes:
+            probing = asyncio.create_task(_probe(section))
+            try:
+                await asyncio.wait([probing], timeout=_LAPSE_S)
+            except asyncio.CancelledError:
+                await cancel([probing])
+                raise
+        return await probing
+
+    async def _turn(self, section: DatabaseSection) -> Done[T] | Missed:
+        async with self._turns:
+            try:
+                return Done(await _unless_silent(section, self._work(section)))
+            except OutputError:
+                raise
+            except (RelayError, *ERRORS) as error:
+                failure = _explained(error)
+        if isinstance(failure, DatabaseUnavailableError) and not isinstance(failure, UnreachableError):
+            # Such an error may also be a missing privilege or a lock.
+            failure = await _absence(section) or failure
+        return Missed(failure)
+
+    def _end(self, name: str, outcome: Outcome[T]) -> None:
+        self._outcomes[name] = outcome
+        if self._ended is not None:
+            self._ended(name, outcome)
+
+
+def _explained(error: Exception) -> RelayError:
+    """Returns any error of the driver as a sentence, also an unexpected one such as that of a user's trigger.
+
+    An error in one database must not stop the work on the others.
+    """
+    try:
+        return explained(error)
+    except ERRORS:
+        return RelayError(f"the database reports an error: {' '.join(str(error).split())}")
+
+
+async def _probe(section: DatabaseSection) -> str:
+    return await probe(section.current_dsn(), timeout_s=section.connect_timeout_s)
+
+
+async def _absence(section: DatabaseSection) -> UnreachableError | None:
+    try:
+        await _probe(section)
+    except RelayError as error:
+        return error if isinstance(error, UnreachableError) else None
+    return None
+
+
+async def _unless_silent(section: DatabaseSection, work: Awaitable[T]) -> T:
+    """Returns the result of `work`. Raises SilentError if the database stops answering before that."""
+    working, watching = await race(work, _silence(section))
+    if not watching.cancelled() and (working.cancelled() or working.exception()):
+        raise watching.result()
+    return working.result()
+
+
+async def _silence(section: DatabaseSection) -> SilentError:
+    silent = 0
+    while True:
+        await asyncio.sleep(section.connect_timeout_s)
+        if not isinstance(error := await _absence(section), SilentError):
+            silent = 0
+        elif (silent := silent + 1) == _SILENT_PROBES:
+            return error

@@ -1,0 +1,67 @@
+"""Tells a running replica of the work that this process will not do, since it is stopping or is `relay portal`."""
+
+import asyncio
+import logging
+import math
+import time
+
+from relay.config import Settings
+from relay.databases.wake_client import AT_ONCE, WakeClient
+from relay.telemetry import event
+
+_CLOSE_S = 1.0
+_WARN_EVERY_S = 60.0
+
+
+class Handover:
+    """Sends wake requests to `web.wake_url` in the background; without that setting it does nothing.
+
+    Raises ConfigError if the token cannot be used.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        address = settings.resolved_wake_address()
+        self._client = WakeClient(address) if address else None
+        self._waiting: dict[str, None] = {}
+        self._workers: set[asyncio.Task[None]] = set()
+        self._warned_s = -math.inf
+
+    def pass_on(self, name: str) -> None:
+        """Sends a wake request for a database in the background. A single database has the name "".
+
+        The request always begins after the call. Further calls for the same name add no request until it has begun.
+        """
+        if self._client is None or name in self._waiting:
+            return
+        self._waiting[name] = None
+        self._workers = {each for each in self._workers if not each.done()}
+        if len(self._workers) < AT_ONCE:
+            self._workers.add(asyncio.create_task(self._work(self._client), name="handover"))
+
+    async def close(self) -> None:
+        """Gives the remaining requests a second. Later calls of `pass_on` do nothing."""
+        client, self._client = self._client, None
+        if client is None:
+            return
+        try:
+            if self._workers:
+                await asyncio.wait(self._workers, timeout=_CLOSE_S)
+        finally:
+            if cut_off := [each for each in self._workers if each.cancel()]:
+                left = len(cut_off) + len(self._waiting)
+                self._warn("", f"the process stops, and has given up the requests for {left:,} of its databases")
+                await asyncio.wait(cut_off)
+            client.close()
+
+    async def _work(self, client: WakeClient) -> None:
+        while self._waiting:
+            name = next(iter(self._waiting))
+            del self._waiting[name]
+            if unwoken := await client.wake(name):
+                self._warn(name, unwoken.why)
+
+    def _warn(self, name: str, why: str) -> None:
+        """Logs a failed wake request, at most once a minute: one cause usually fails the requests for all databases."""
+        if time.monotonic() - self._warned_s >= _WARN_EVERY_S:
+            self._warned_s = time.monotonic()
+            event(logging.WARNING, "wake_failed", database=name, why=why)

@@ -1,0 +1,169 @@
+"""Decides how many jobs one database may claim for a destination, and which of them are kept.
+
+A database is *quiet* for a destination until a claim leaves due jobs behind. It then has a *backlog*, and claims in its
+turn (`relay.databases.claim_order`). A quiet database claims at once, even while a backlog fills the slots, and
+its jobs get every second slot that becomes free.
+
+No claim keeps capacity from another. So claims that run at the same time may bring more jobs than the slots can start
+soon. The queue takes one claim's worth too many, and the rest is released.
+
+A database that `Backlogs.bars` waits on the destination's waitlist instead (`relay.databases.waitlist`).
+"""
+
+import math
+import time
+from collections.abc import Callable, Sequence
+
+from relay.databases.backlogs import QUICK_S, Backlogs
+from relay.databases.claim_order import Rota
+from relay.databases.shared_dispatcher import Junction
+from relay.engine.dispatch.dispatcher import Stages
+from relay.model.claim import Capacity, Limit
+from relay.model.delivery import Job, Settlement
+
+_NOTHING = Capacity(0, 0)
+
+
+class Inlet:
+    """One database's access to the shared dispatcher, while it is awake. `wake` makes the database claim."""
+
+    def __init__(self, junction: Junction, database: str, stages: Stages, *, wake: Callable[[str], None]) -> None:
+        #: When the database last claimed a job that no destination holds back, on the monotonic clock.
+        self.advanced_s = -math.inf
+        self._junction = junction
+        self._dispatcher = junction.dispatcher
+        self._database = database
+        self._settle = stages.settle
+        # For each destination with a claim under way: how many jobs it may bring, and whether they go ahead of others.
+        self._claims: dict[str, tuple[int, bool]] = {}
+        # The destinations of which that claim brought too many jobs.
+        self._overbooked: set[str] = set()
+        self._began_s = 0.0
+        self._slow = False
+        self._stopping = False
+        junction.attach(database, stages, wake)
+
+    def capacity(self, name: str) -> Capacity:
+        """How many jobs this database may claim for a destination now. If none, it is woken in its turn."""
+        if self._stopping:
+            return _NOTHING
+        now_s, database = time.monotonic(), self._database
+        backlogs = self._junction.backlogs(name)
+        if backlogs.bars(database, now_s):
+            self._junction.leave_turns(database, backlogs)
+            backlogs.waitlist.join(database)
+            backlogs.call_later()
+            return _NOTHING
+        rota = backlogs.rota_of(database)
+        if rota is not None and not rota.has_turn(database):
+            if backlogs.queue.wants_claim(now_s):
+                backlogs.invite(asking=database)
+            if not rota.has_turn(database):
+                return _NOTHING
+        capacity = self._dispatcher.capacity(name)
+        ahead = rota is None and self._has_company and bool(backlogs.queue.waiting)
+        if ahead:
+            capacity = backlogs.queue.capacity_ahead(now_s, capacity)
+        if capacity.jobs:
+            self._claims[name], self._began_s = (capacity.jobs, ahead), now_s
+            return capacity
+        if rota is None:
+            self._rota(backlogs).join(database)
+        else:
+            rota.put_back(database)
+        backlogs.publish()
+        return capacity
+
+    def accept(self, jobs: Sequence[Job]) -> None:
+        """Takes claimed jobs, and releases those that no longer fit. A job that continues a lane always fits."""
+        if not jobs:
+            return
+        now_s, queues = time.monotonic(), self._dispatcher.queues
+        if self._has_company:
+            self._accept_what_fits(jobs, now_s)
+        else:
+            self._dispatcher.accept(jobs)
+        for name, retry in {(job.destination, job.is_retry) for job in jobs}:
+            if name in queues and not queues[name].holds_back(now_s, retry=retry):
+                self.advanced_s = now_s
+
+    def _accept_what_fits(self, jobs: Sequence[Job], now_s: float) -> None:
+        queues = self._dispatcher.queues
+
+        def bars(name: str) -> bool:
+            return self._junction.backlogs(name).bars(self._database, now_s)
+
+        claimed = {job.destination for job in jobs if not job.chained}
+        room = {
+            name: 0 if bars(name) else self._claims[name][0] + queues[name].room(now_s)
+            for name in claimed
+            if name in self._claims and name in queues
+        }
+        ahead, behind = list[Job](), list[Job]()
+        for job in jobs:
+            name = job.destination
+            if job.chained or name not in room:
+                behind.append(job)
+            elif room[name] > 0 or job.key in queues[name].open_requests:
+                room[name] -= 1
+                (ahead if self._claims[name][1] else behind).append(job)
+            else:
+                self._overbooked.add(name)
+                self._settle(Settlement(job, "pending", charged=False))
+        self._dispatcher.accept(ahead, ahead=True)
+        self._dispatcher.accept(behind)
+
+    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
+        """Ends this database's claim, and passes its turn on. See `Dispatcher.report_backlog`."""
+        now_s, database = time.monotonic(), self._database
+        backlogs = self._junction.backlogs(name)
+        more = more or name in self._overbooked
+        self._overbooked.discard(name)
+        self._claims.pop(name, None)
+        self._slow = now_s - self._began_s > QUICK_S
+        backlogs.leave(database)
+        if more and not self._stopping:
+            self._rota(backlogs).join(database)
+        elif retries and not self._stopping:
+            backlogs.retries[database] = None
+        self._dispatcher.report_backlog(name, more=more, retries=retries, limit=limit)
+        backlogs.publish()
+        # Without free payload bytes, the next database could claim nothing either. While the fleet is at its limit,
+        # only a slot that has become free meanwhile is worth another claim.
+        queue = backlogs.queue
+        in_vain = queue.destination.max_in_flight_total is not None and queue.flow.moved_s < self._began_s
+        if limit != "payload" and not in_vain and queue.wants_claim(now_s):
+            backlogs.invite()
+        if not retries:
+            backlogs.invite_retries()
+        if database in backlogs.waitlist.line:
+            backlogs.waitlist.leave(database)
+            backlogs.call()
+
+    def will_wake(self, name: str) -> bool:
+        """Whether the database need not poll for this destination; see `Dispatcher.will_wake`.
+
+        A database on the waitlist has to poll, since a visit may remove it from that list.
+        """
+        return self._database not in self._junction.backlogs(name).waitlist.line and self._dispatcher.will_wake(name)
+
+    def bytes_held(self, name: str) -> int:
+        """The payload bytes of a destination's jobs from all databases."""
+        return self._dispatcher.bytes_held(name)
+
+    def bytes_left(self) -> int:
+        """The payload bytes that may still be claimed for all destinations together."""
+        return self._dispatcher.bytes_left()
+
+    def stop(self) -> None:
+        """Starts no more jobs of this database and releases its waiting ones; its open requests go on."""
+        self._stopping = True
+        self._junction.stop(self._database)
+
+    @property
+    def _has_company(self) -> bool:
+        """Whether the claims of another database may overlap with this one's."""
+        return len(self._dispatcher.stages) > 1
+
+    def _rota(self, backlogs: Backlogs) -> Rota:
+        return backlogs.slow if self._slow else backlogs.quick

@@ -1,0 +1,178 @@
+"""Gives all databases one dispatcher, so that a destination's limits apply to all of them together.
+
+The state of the configured destinations, such as their breakers, is kept here. So it outlasts any database's sleep.
+"""
+
+import asyncio
+import random
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from relay.databases.backlogs import Backlogs
+from relay.databases.server_limits import Places
+from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.dispatcher import Dispatcher, Stages
+from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.dispatch.queue import apply_resumes
+from relay.engine.flow.flow_control import State
+from relay.model.databases import Outage
+from relay.model.served import ServedDestinations
+
+
+class Junction:
+    """The dispatcher of the configured destinations. Each database that is awake has an `Inlet` to it."""
+
+    def __init__(
+        self,
+        destinations: ServedDestinations,
+        *,
+        group: asyncio.TaskGroup,
+        slots: SharedSlots,
+        payloads: PayloadBudget,
+        rng: random.Random,
+    ) -> None:
+        self.dispatcher = Dispatcher(
+            destinations, group=group, wake=self._on_capacity, slots=slots, payloads=payloads, rng=rng
+        )
+        #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
+        #: jobs.
+        self.on_call: dict[str, Callable[[], None]] = {}
+        #: For each of them that may sleep: the limit on the awake databases at its server.
+        self.places: dict[str, Places] = {}
+        # For each database that is awake: the callback that makes it claim for a destination.
+        self._wakes: dict[str, Callable[[str], None]] = {}
+        self._backlogs: dict[str, Backlogs] = {}
+        destinations.watch(self._on_replaced)
+
+    def backlogs(self, name: str) -> Backlogs:
+        """The databases that wait to claim for a destination."""
+        if (found := self._backlogs.get(name)) is None:
+            found = self._backlogs[name] = Backlogs(
+                self.dispatcher.queues[name],
+                self.places,
+                wake=lambda database: self._wake(database, name),
+                call=lambda database: self._call(database, name),
+            )
+        return found
+
+    # A database that is awake
+
+    def attach(self, database: str, stages: Stages, wake: Callable[[str], None]) -> None:
+        """Lets the dispatcher accept the jobs of a database, until `stop`."""
+        self.dispatcher.stages[database], self._wakes[database] = stages, wake
+
+    def leave_turns(self, database: str, backlogs: Backlogs) -> None:
+        """Removes a database from a destination's lines. If it had the turn, the next database gets it."""
+        had_turn = backlogs.quick.has_turn(database) or backlogs.slow.has_turn(database)
+        backlogs.leave(database)
+        backlogs.publish()
+        if had_turn:
+            backlogs.invite()
+
+    def stop(self, database: str) -> None:
+        """Removes a database from the lines of all destinations, and releases its waiting jobs."""
+        if self._wakes.pop(database, None) is not None:
+            for each in self._backlogs.values():
+                self.leave_turns(database, each)
+            self.dispatcher.stop(database)
+
+    def has_waiting(self, database: str) -> bool:
+        """Whether a claimed job of a database waits for a slot."""
+        return any(each.waiting and each.has_waiting(database) for each in self.dispatcher.queues.values())
+
+    # A database that may sleep
+
+    def held(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
+        """Returns the destinations that cannot start a first attempt of this database soon, or with `retry` a retry.
+
+        While the database is `waking`, the destinations that have woken it are left out. Otherwise a database that is
+        already awake could take each of its turns.
+        """
+        now_s = time.monotonic()
+        return [
+            name
+            for name, each in self._backlogs.items()
+            if not (waking and database in each.waitlist.called) and each.holds_back(database, now_s, retry=retry)
+        ]
+
+    def line_up(self, database: str, held: Mapping[str, bool]) -> None:
+        """Puts a database on the waitlists of the destinations in `held`, and removes it from all others.
+
+        A value of True means that the database has only retries for that destination.
+        """
+        for name, each in self._backlogs.items():
+            if name in held:
+                each.waitlist.join(database, retries=held[name])
+                each.call()
+            elif database in each.waitlist.line:
+                each.waitlist.leave(database)
+                each.call()
+
+    def resume(self, ages_s: Mapping[str, float], asked_s: float) -> None:
+        """Lets the destinations send again that an operator has resumed; see `apply_resumes`."""
+        for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
+            self.dispatcher.reconsider(name)
+
+    def breakers(self, database: str) -> dict[str, tuple[State, float]]:
+        """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
+        now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
+        for name, each in self._backlogs.items():
+            flow = each.queue.flow
+            if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
+                # The probe is for another database, and this one may sleep through its failure.
+                found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
+        return found
+
+    def expects_call(self) -> bool:
+        """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_call`."""
+        now_s = time.monotonic()
+        return any(each.waitlist.expects_call(now_s) for each in self._backlogs.values())
+
+    def recall(self, outages: Iterable[Outage]) -> None:
+        """Restores the failures that earlier runs have recorded in a database.
+
+        A destination whose breaker was not closed waits for the rest of its Retry-After, and then begins with a probe.
+        """
+        now_s, queues = time.monotonic(), self.dispatcher.queues
+        for name, failures, wait_s, age_s, narrowed in outages:
+            if name not in queues:
+                continue
+            flow = queues[name].flow
+            if narrowed:
+                flow.narrow(narrowed)
+            if failures is not None:
+                flow.failures = max(flow.failures, failures)
+            elif flow.state(now_s) == "closed":
+                flow.probe()
+            flow.hold(now_s, wait_s or 0.0, since_s=now_s - (age_s or 0.0))
+            # `held` reports only destinations that have `Backlogs`, so this creates them.
+            self.backlogs(name)
+            self.dispatcher.reconsider(name)
+
+    def forget(self, database: str) -> None:
+        """Forgets a database that has left the list."""
+        self.line_up(database, {})
+        del self.on_call[database]
+        self.places.pop(database, None)
+        for queue in self.dispatcher.queues.values():
+            queue.forget(database)
+
+    def _wake(self, database: str, name: str) -> None:
+        if wake := self._wakes.get(database):
+            wake(name)
+
+    def _call(self, database: str, name: str) -> None:
+        if wake := self._wakes.get(database):
+            wake(name)
+        else:
+            self.on_call[database]()
+
+    def _on_capacity(self, name: str) -> None:
+        if backlogs := self._backlogs.get(name):
+            backlogs.invite()
+            backlogs.invite_retries()
+
+    def _on_replaced(self, names: Sequence[str]) -> None:
+        for name in names:
+            if name not in self.dispatcher.queues and (removed := self._backlogs.pop(name, None)):
+                removed.close()

@@ -1,0 +1,72 @@
+"""The databases whose jobs one destination holds back, and which of them it next wakes for a claim (a *call*).
+
+A database waits here while it sleeps, or while too many others have a request open. The destination calls as many
+databases as it could start jobs. So during an outage each probe wakes one database, however many wait. A database keeps
+its position until it has claimed.
+"""
+
+from collections.abc import Callable
+
+from relay.engine.flow.flow_control import FlowControl
+
+#: A called database may be silent, or wait for a place. After so long, the next one is called as well.
+LAPSE_S = 2.0
+
+
+class Waitlist:
+    """The databases that wait for room at one destination. `now_s` is any monotonic clock in seconds."""
+
+    def __init__(self, flow: FlowControl) -> None:
+        self._flow = flow
+        #: Each database, and whether it has only retries.
+        self.line: dict[str, bool] = {}
+        #: Those of them that were called, and when.
+        self.called: dict[str, float] = {}
+
+    def join(self, database: str, *, retries: bool = False) -> None:
+        """Puts a database on the waitlist. With `retries`, it has only retries for the destination."""
+        self.line[database] = retries
+        self.called.pop(database, None)
+
+    def leave(self, database: str) -> None:
+        """Takes a database out of the line."""
+        self.line.pop(database, None)
+        self.called.pop(database, None)
+
+    def has_probe_for_other(self, database: str, now_s: float, *, retry: bool) -> bool:
+        """Whether a job could only be the next probe, and another database already waits to send that.
+
+        Without this test, every database that is visited before the probe is sent would wake for it.
+        """
+        needs_probe = self._flow.state(now_s) != "closed" and (retry or not self._flow.sifts)
+        return needs_probe and any(each != database for each in self.line)
+
+    def call(self, now_s: float, *, has_rivals: bool, may_send: Callable[[str], bool]) -> list[str]:
+        """Returns the databases to call now. Rivals are databases that are awake, and take turns to claim."""
+        flow = self._flow
+        free = {retries: flow.free_alone(now_s, retry=retries) for retries in (False, True)}
+        if has_rivals and flow.is_moving(now_s):
+            # Databases that are awake take each slot or token at once, so none would ever be seen free.
+            closed = flow.state(now_s) == "closed"
+            free = {False: max(free[False], closed or flow.sifts), True: max(free[True], closed)}
+        expected = sum(self.is_expected(each, now_s) for each in self.called)
+        if expected >= free[False]:
+            return []
+        calls: list[str] = []
+        for database, retries in self.line.items():
+            if database not in self.called and expected + len(calls) < free[retries] and may_send(database):
+                calls.append(database)
+        self.called |= dict.fromkeys(calls, now_s)
+        return calls
+
+    def expects_call(self, now_s: float) -> bool:
+        """Whether a database in the line waits only for its turn or for a full receiver, and not for an outage."""
+        flow = self._flow
+        if flow.sifts and flow.wait_s(now_s):
+            return not all(self.line.values())
+        wait_s = flow.wait_s(now_s)
+        return bool(self.line) and (not wait_s or flow.has_answered_lately(now_s + wait_s))
+
+    def is_expected(self, database: str, now_s: float) -> bool:
+        """Whether a database was called, and may still come."""
+        return database in self.called and now_s - self.called[database] < LAPSE_S

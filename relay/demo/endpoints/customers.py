@@ -1,0 +1,43 @@
+"""The customers' receivers: one server on 127.0.0.1, with a path and a secret for each customer."""
+
+import asyncio
+import contextlib
+import io
+import time
+from collections.abc import AsyncIterator, Mapping
+from http.client import parse_headers
+
+from relay.demo.endpoints.report import Tally
+from relay.local.received import VALID, check_signature
+from relay.rules.requests.signing import secret_bytes
+
+ACCEPTED = b"HTTP/1.1 204 No Content\r\n\r\n"
+DOWN = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
+
+
+@contextlib.asynccontextmanager
+async def receiving(secrets: Mapping[str, str], tally: Tally) -> AsyncIterator[str]:
+    """Runs the customers' receiver, and yields the URL to which a customer's name is added.
+
+    `tally` counts each request, and decides whether it is accepted.
+    """
+
+    async def answer(reader: asyncio.StreamReader) -> bytes:
+        line, _, head = (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")
+        customer, headers = line.split()[1].decode().removeprefix("/"), parse_headers(io.BytesIO(head))
+        body = await reader.readexactly(int(headers["Content-Length"]))
+        verified = check_signature(headers, body, [secret_bytes(secrets[customer])], time.time()) == VALID
+        sent = {name.lower(): value for name, value in headers.items()}
+        if "relay-test" in sent:  # from the portal, so the shop has not committed it
+            return DOWN if tally.outage else ACCEPTED
+        return ACCEPTED if tally.arrive(customer, sent, verified=verified, now_s=time.time()) else DOWN
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        # Python 3.11 logs a traceback for a handler that ends as cancelled, as this one does at Ctrl-C.
+        with contextlib.closing(writer), contextlib.suppress(EOFError, ConnectionError, asyncio.CancelledError):
+            while True:
+                writer.write(await answer(reader))
+
+    # Not `async with`, which would wait for the connections of replicas that still run after an error.
+    with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
+        yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"

@@ -1,0 +1,50 @@
+"""The demo's application: adds its customers' endpoints, and inserts jobs with a tenant."""
+
+import json
+import random
+import time
+import uuid
+from collections import Counter
+
+from relay.demo.endpoints.report import CATALOGUE, CUSTOMERS, INTERNAL, Event, Tally
+from relay.demo.producer import Connection
+
+# All customers use the same entity keys.
+ORDERS = 10
+INTERNAL_SHARE = 0.1
+
+ROLE = "CREATE ROLE shop IN ROLE outbox_producer, outbox_endpoints; SET ROLE shop"
+ADD = "SELECT outbox.add_endpoint(%s, %s, '{*}', secret => %s)"
+INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES (%s, %s, %s, %s, %s)"
+
+
+class Shop:
+    """Writes through one connection, so the ids of its jobs are in the order of commits."""
+
+    def __init__(self, connection: Connection, tally: Tally) -> None:
+        self._connection = connection
+        self._tally = tally
+        self._rng = random.Random()
+        self._versions = Counter[tuple[str, int]]()
+
+    async def open(self, url: str, secrets: dict[str, str]) -> None:
+        """Takes a role that may only insert jobs and manage endpoints, and adds an endpoint for each customer."""
+        await self._connection.execute(ROLE.encode())
+        for customer, secret in secrets.items():
+            await self._connection.execute(ADD.encode(), [customer, url + customer, secret])
+
+    async def change_orders(self) -> None:
+        """Commits a job for each customer, and sometimes one that is not for its eyes."""
+        for customer in CUSTOMERS:
+            order, key = self._rng.randint(1, ORDERS), uuid.uuid4().hex
+            self._versions[customer, order] += 1
+            version = self._versions[customer, order]
+            # Counted first, because the request can arrive before the answer to the INSERT.
+            self._tally.commit(key, Event(customer, order, version, time.time()))
+            await self._insert(customer, CATALOGUE[(version - 1) % len(CATALOGUE)], order, key)
+            if self._rng.random() < INTERNAL_SHARE:
+                await self._insert(customer, INTERNAL, order, uuid.uuid4().hex)
+
+    async def _insert(self, customer: str, topic: str, order: int, key: str) -> None:
+        payload = json.dumps({"order_id": order})
+        await self._connection.execute(INSERT.encode(), [customer, topic, f"order-{order}", key, payload])

@@ -1,0 +1,58 @@
+"""Makes the destination to which the jobs of an endpoint are sent."""
+
+import math
+from dataclasses import replace
+
+from relay.model.destination import Destination, Signature, Tenancy
+from relay.model.endpoints import Credentials, EndpointPolicy, SignatureScheme, StoredEndpoint
+from relay.model.filter import Filter
+from relay.rules.requests.signing import endpoint_key
+
+
+def origin_of(url: str) -> str:
+    """Returns the scheme, host and port of a stored URL, which are no secret."""
+    return url[: url.index("/", len("https://"))]
+
+
+def as_destination(
+    endpoint: StoredEndpoint,
+    credentials: Credentials,
+    payload_filter: Filter | None,
+    policy: EndpointPolicy,
+    now_epoch_s: float,
+) -> Destination:
+    """Returns the destination, with the secrets that sign at `now_epoch_s`."""
+    secrets = [each for each in credentials.secrets if (each.until_epoch_s or math.inf) > now_epoch_s]
+    tenancy = Tenancy(
+        endpoint.tenant,
+        endpoint.version,
+        failures=endpoint.failures,
+        probing=endpoint.probing,
+        has_probe=endpoint.has_probe,
+        sifts=endpoint.sifts,
+        reveal=policy.reveal,
+        secret_texts=tuple(each.text for each in secrets),
+        until_epoch_s=min(each.until_epoch_s or math.inf for each in secrets),
+    )
+    return replace(
+        policy.template,
+        name=endpoint.name,
+        url=credentials.url,
+        headers=credentials.headers,
+        secrets=tuple(endpoint_key(each.text) for each in secrets),
+        signatures=tuple(_signature(each, tenancy.secret_texts) for each in policy.signatures),
+        on_dead=endpoint.on_dead,
+        filter=payload_filter,
+        tenancy=tenancy,
+    )
+
+
+def _signature(scheme: SignatureScheme, secret_texts: tuple[str, ...]) -> Signature:
+    """Returns the signature of a scheme with the endpoint's secrets.
+
+    A header without a separator has room for one HMAC. It gets that of the oldest secret, which the receiver has.
+    """
+    keys = [endpoint_key(text) if scheme.decoded else text.encode() for text in secret_texts]
+    if not scheme.template.separator:
+        return replace(scheme.template, secret=keys[-1])
+    return replace(scheme.template, secret=keys[0], further_secrets=tuple(keys[1:]))

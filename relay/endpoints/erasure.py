@@ -1,0 +1,127 @@
+"""Erases a tenant: its endpoints, its sessions in the portal, and its jobs as far as nobody else waits for them.
+
+| job of the tenant                                   | what happens                              |
+|-----------------------------------------------------|-------------------------------------------|
+| of an endpoint, or discarded without a destination  | deleted with its attempts, unless it runs |
+| of a configured destination, delivered or discarded | erased as by `relay job erase`            |
+| of a configured destination, undelivered; unrouted  | kept and counted                          |
+
+A job that is deleted or erased no longer has the tenant, so an erasure that was interrupted can start again. An
+open transaction may commit further jobs, so the last step leaves a row in outbox.erasure, and a replica erases them.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+
+from relay.database.bisect import bisect
+from relay.database.row import Row
+from relay.endpoints.scope import Scope
+from relay.engine.settle import lanes
+from relay.model.endpoints import is_endpoint
+from relay.operator.endpoints.history import position
+
+#: How many jobs one call scans, and how many of them one transaction changes.
+WIDTH = 2_000
+_BATCH = 100
+_FINISHED = {"done", "discarded"}
+
+
+@dataclass(frozen=True, slots=True)
+class ErasedTenant:
+    """What one step of an erasure did. Unless `cursor` is null, a further call with it continues.
+
+    `kept` jobs are not delivered to a configured destination yet. `left` jobs were running or locked. An erasure that
+    starts again later, without a cursor, finds both.
+    """
+
+    endpoints: int = 0
+    deleted: int = 0
+    erased: int = 0
+    kept: int = 0
+    left: int = 0
+    cursor: str | None = None
+
+    def then(self, step: "ErasedTenant") -> "ErasedTenant":
+        """Returns the sums with the following step."""
+        return ErasedTenant(
+            self.endpoints + step.endpoints,
+            self.deleted + step.deleted,
+            self.erased + step.erased,
+            self.kept + step.kept,
+            self.left + step.left,
+            step.cursor,
+        )
+
+
+async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool = False) -> ErasedTenant:
+    """Deletes the tenant's endpoints, and handles its next WIDTH jobs. With `dry_run` it only counts."""
+    after = position(cursor, 0)
+    if dry_run:
+        [found] = await scope.database.transact(("tenant_endpoints", {"tenant": scope.tenant, "name": None, "cap": 0}))
+        endpoints = 0 if cursor else len(found)
+    else:
+        async with scope.transaction() as transaction:
+            endpoints = len(await transaction.fetch("tenant_endpoints_delete", scope.parameters))
+            await transaction.fetch("portal_revoke", {"tenant": scope.tenant})
+            await scope.record(transaction, "tenant erase", None, endpoints=endpoints, after=after)
+    step = await _erase_jobs(scope, after, dry_run=dry_run)
+    if step.cursor is None and not dry_run:
+        await _note(scope)
+    return ErasedTenant(endpoints).then(step)
+
+
+async def erase_rest(scope: Scope, erased_at: datetime, cursor: str | None) -> ErasedTenant:
+    """One step over the jobs that the erasure of `erased_at` has missed or left. Those of a later tenant stay."""
+    return await _erase_jobs(scope, position(cursor, 0), erased_at=erased_at)
+
+
+async def _note(scope: Scope) -> None:
+    async with scope.database.transaction() as transaction:
+        awaited = [row.id for row in await transaction.fetch("transactions", {})]
+        await transaction.fetch("erasure_note", {"tenant": scope.tenant, "awaited": awaited})
+
+
+async def _erase_jobs(
+    scope: Scope, after: int, *, erased_at: datetime | None = None, dry_run: bool = False
+) -> ErasedTenant:
+    scan = {"tenant": scope.tenant, "after": after, "width": WIDTH, "erased_at": erased_at}
+    [scanned] = await scope.database.transact(("tenant_scan", scan))
+    jobs = [job for job in scanned if not job.spared]
+    own = [job for job in jobs if _is_own(job)]
+    finished = [job for job in jobs if not _is_own(job) and job.status in _FINISHED]
+    deleted, erased = sum(job.status != "running" for job in own), len(finished)
+    if not dry_run:
+        deleted = sum([len(await bisect(batch, partial(_delete, scope))) for batch in _batches(own)])
+        erased = sum([len(await bisect(batch, partial(_erase, scope))) for batch in _batches(finished)])
+    handled = len(own) + len(finished)
+    following = str(scanned[-1].id) if len(scanned) == WIDTH else None
+    return ErasedTenant(0, deleted, erased, len(jobs) - handled, handled - deleted - erased, following)
+
+
+def _is_own(job: Row) -> bool:
+    """Whether only the tenant had an interest in the job."""
+    return bool(job.status == "discarded") if job.destination is None else is_endpoint(job.destination)
+
+
+def _batches(jobs: Sequence[Row]) -> list[Sequence[Row]]:
+    return [jobs[start : start + _BATCH] for start in range(0, len(jobs), _BATCH)]
+
+
+async def _delete(scope: Scope, batch: Sequence[Row], *, patient: bool) -> list[int]:
+    touched = {(job.destination, job.entity_key) for job in batch if job.holds_lane and job.entity_key is not None}
+    async with lanes.locked(scope.database, touched, patient=patient) as transaction:
+        rows = await transaction.fetch("tenant_jobs_delete", {"tenant": scope.tenant, "ids": [job.id for job in batch]})
+        await transaction.fetch("erase_attempts", {"ids": [row.id for row in rows]})
+    return [row.id for row in rows]
+
+
+async def _erase(scope: Scope, batch: Sequence[Row], *, patient: bool) -> list[int]:
+    """Erases jobs that are still finished. They are in no lane, so none is locked."""
+    which = {"ids": [job.id for job in batch], "destinations": [job.destination for job in batch], "discard": False}
+    async with scope.database.transaction(patient=patient) as transaction:
+        ids = [row.id for row in await transaction.fetch("erase", {**scope.parameters, **which})]
+        await transaction.fetch("erase_attempts", {"ids": ids})
+        await transaction.fetch("tenant_jobs_forget", {"ids": ids})
+    return ids

@@ -1,0 +1,109 @@
+"""Explains in one sentence why the deliveries of an endpoint wait. Its tenant may read it. Times are the database's."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from relay.model.destination import Learned
+from relay.model.endpoints import EndpointState
+from relay.rules.diagnosis.destination_condition import allowance
+from relay.text.counts import named_topics
+from relay.text.times import instant
+
+_BRIEF_S = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointCondition:
+    """What decides whether an endpoint gets requests.
+
+    It is not `sealed` while a change made in SQL waits for a replica. `first_run_at` is the earliest due time of its
+    pending jobs, and `blocking_job` the first dead job that blocks its entity. A disabled endpoint still gets new jobs
+    until `collects_until`. While it `sifts`, it gets first attempts between its probes. `learned` is the limit that one
+    replica has lately learned for it. `retried_topics` are those of the jobs that have failed and are tried next.
+    """
+
+    state: EndpointState
+    state_since: datetime
+    state_by: str
+    state_why: str | None
+    sealed: bool
+    fault: str | None
+    failing_since: datetime | None
+    failing_why: str | None
+    probing: bool
+    probe_at: datetime | None
+    first_run_at: datetime | None
+    blocking_job: int | None
+    now: datetime
+    collects_until: datetime | None = None
+    sifts: bool = False
+    learned: Learned | None = None
+    retried_topics: Sequence[str] = ()
+
+
+def next_try_at(endpoint: EndpointCondition) -> datetime | None:
+    """Returns the earliest time of the next request; None if no job is pending, or if a person has to act first."""
+    if endpoint.first_run_at is None or endpoint.state != "active" or endpoint.fault:
+        return None
+    probe_at = endpoint.probe_at if endpoint.probing else None
+    return max(endpoint.first_run_at, probe_at or endpoint.now, endpoint.now)
+
+
+def obstacle(endpoint: EndpointCondition) -> str | None:
+    """Returns what holds back all jobs of the endpoint, as a phrase that follows "the endpoint"; None if nothing."""
+    since, reason = instant(endpoint.state_since), f" ({endpoint.state_why})" if endpoint.state_why else ""
+    if endpoint.state == "paused":
+        return f"was paused at {since}{reason}; its jobs wait until it is resumed"
+    if endpoint.state == "disabled":
+        who = " by the operator" if endpoint.state_by == "operator" else ""
+        until = "the operator enables it" if who else "it is enabled"
+        collects = endpoint.collects_until is not None and endpoint.collects_until > endpoint.now
+        gets = f"collects new jobs until {instant(endpoint.collects_until)}" if collects else "gets no new jobs"
+        return f"was disabled{who} at {since}{reason}; it {gets}, and its jobs wait until {until}"
+    if not endpoint.sealed:
+        return "waits for a replica to encrypt its settings"
+    if endpoint.fault:
+        return f"gets nothing until this is corrected: {endpoint.fault}"
+    return _failing(endpoint) if endpoint.probing else None
+
+
+def is_full(endpoint: EndpointCondition) -> bool:
+    """Whether jobs wait for a learned limit. Tries to send more then fail at times, which is no outage."""
+    sends = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
+    is_brief = endpoint.failing_since is None or (endpoint.now - endpoint.failing_since).total_seconds() < _BRIEF_S
+    return sends and is_brief and endpoint.learned is not None and endpoint.first_run_at is not None
+
+
+def why(endpoint: EndpointCondition) -> str:
+    """Returns one sentence that says what the endpoint's deliveries wait for."""
+    if is_full(endpoint) and endpoint.learned:
+        return f"the endpoint is full, so each replica sends it {allowance(endpoint.learned)}"
+    if phrase := obstacle(endpoint):
+        return f"the endpoint {phrase}"
+    if endpoint.failing_since is not None:
+        return f"the endpoint {_failing(endpoint)}"
+    if endpoint.blocking_job is not None:
+        return "a job has failed for good and blocks the later jobs of its entity; resend or skip it"
+    return _next_jobs(endpoint)
+
+
+def _next_jobs(endpoint: EndpointCondition) -> str:
+    at = next_try_at(endpoint)
+    if at is None:
+        return "nothing waits"
+    due = "jobs are due, and are sent in turn" if at <= endpoint.now else f"the next job is due at {instant(at)}"
+    if topics := endpoint.retried_topics:
+        return f"{due}; jobs of {named_topics(topics)} have failed, and those of other entities do not wait for them"
+    return due
+
+
+def _failing(endpoint: EndpointCondition) -> str:
+    since = f" since {instant(endpoint.failing_since)}" if endpoint.failing_since else ""
+    reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
+    at = next_try_at(endpoint)
+    when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {instant(at)}"
+    untried = ", and jobs that were not tried yet may be sent sooner" if endpoint.sifts else ""
+    retried = endpoint.retried_topics
+    topics = f", so far for {named_topics(retried)}" if endpoint.sifts and retried else ""
+    return f"has been failing{since}{reason}{topics}; the next try is {when}{untried}"

@@ -1,0 +1,111 @@
+"""Ends what tenants leave behind, so that nothing grows for ever. Any replica may do it for all."""
+
+import math
+import random
+import time
+from collections.abc import Callable
+from datetime import datetime
+
+from relay.config.sections import RetentionSection
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.wake import wake
+from relay.discards.store import Discards
+from relay.endpoints import backlog
+from relay.engine.leases.store import unblock_lanes
+from relay.model.discard import Discard
+from relay.model.endpoints import EndpointPolicy
+
+_BATCH = 500
+# The pause between two looks for what has lapsed is this many times `sweep_s`.
+_IDLE_FACTOR = 12
+# Old jobs that were running, locked or scheduled are passed over until the search starts again at the oldest job.
+_RESTART_S = 3_600.0
+_WHY_RETRIED = "its endpoint was retried or changed"
+
+
+class EndpointKeeper:
+    """Two loops. The audit log names `actor` for an endpoint that they disable, and for a job that they retry."""
+
+    def __init__(
+        self,
+        database: Database,
+        discards: Discards,
+        policy: EndpointPolicy,
+        retention: Callable[[], RetentionSection],
+        *,
+        actor: str,
+        rng: random.Random,
+    ) -> None:
+        self._database = database
+        self._discards = discards
+        self._policy = policy
+        self._retention = retention
+        self._actor = actor
+        self._rng = rng
+        self._chores_up_to = ""
+        self._retrying: backlog.Walk | None = None
+        self._read_up_to = 0
+        self._restart_s = 0.0
+
+    async def do_chores(self) -> float:
+        """Discards jobs of a deleted endpoint, retries jobs, or unblocks lanes after `on_dead` has become `skip`.
+
+        Its loop sleeps until a poll finds a chore.
+        """
+        [found] = await self._database.transact(("endpoint_chore", {"after": self._chores_up_to}))
+        if not found:
+            self._chores_up_to = ""
+            return math.inf
+        [(name, on_dead, added, retry_asked_at)] = found
+        if on_dead is not None and retry_asked_at is not None:
+            try:
+                if await self._retry(name, retry_asked_at):
+                    return 0.0
+            except CONFLICTS:
+                # The chore stays, and those of other endpoints do not wait for the locked job.
+                self._chores_up_to = name
+                return 0.0
+        if on_dead is None:
+            [jobs] = await self._database.transact(("endpoint_waiting", {"name": name, "limit": _BATCH}))
+            changed = len(await self._discards.end([Discard(id_, name, key, "endpoint deleted") for id_, key in jobs]))
+        else:
+            changed = await unblock_lanes(self._database, [name], limit=_BATCH) if on_dead == "skip" else 0
+        if not changed:
+            await self._database.transact(("endpoint_chore_done", {"name": name, "added": added}))
+            self._chores_up_to = name
+        return 0.0
+
+    async def _retry(self, name: str, asked_at: datetime) -> bool:
+        """Makes the next batch of jobs due. Returns whether there may be more."""
+        walk = self._retrying
+        if walk is None or (walk.destination, walk.began) != (name, asked_at):
+            walk = backlog.Walk(name, asked_at)
+        async with self._database.transaction() as transaction:
+            batch = await backlog.retry_batch(transaction, walk, actor=self._actor, why=_WHY_RETRIED)
+        self._retrying = batch.rest
+        await wake(self._database, [name])
+        return batch.rest is not None
+
+    async def end_lapsed(self) -> float:
+        """Disables endpoints that were paused for too long, and discards their oldest jobs."""
+        lapse = {"disable_after_s": self._policy.disable_after_s, "limit": _BATCH, "actor": self._actor}
+        [[(more,)]] = await self._database.transact(("endpoint_lapse", lapse))
+        began_s = time.monotonic()
+        if await self._discard_old() or more:
+            return time.monotonic() - began_s
+        if began_s >= self._restart_s:
+            self._read_up_to, self._restart_s = 0, began_s + min(_RESTART_S, self._policy.discard_after_s)
+        return self.idle_s()
+
+    def idle_s(self) -> float:
+        """Returns the pause of a loop that has found no work."""
+        return _IDLE_FACTOR * self._retention().sweep_s * self._rng.uniform(0.8, 1.2)
+
+    async def _discard_old(self) -> bool:
+        """Returns whether the search has moved on."""
+        parameters = {"after": self._read_up_to, "age_s": self._policy.discard_after_s, "limit": _BATCH}
+        [old] = await self._database.transact(("endpoint_old_jobs", parameters))
+        await self._discards.end([Discard(r.id, r.destination, r.entity_key, "expired") for r in old if r.expired])
+        self._read_up_to = max((row.id for row in old), default=self._read_up_to)
+        return len(old) > _BATCH // 2

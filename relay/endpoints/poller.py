@@ -1,0 +1,235 @@
+"""Finds the endpoints that have due jobs, at a cost that depends on neither the idle nor the broken ones.
+
+| source   | finds                                                              | when                                |
+|----------|--------------------------------------------------------------------|-------------------------------------|
+| a NOTIFY | an endpoint with a new job                                         | at once, while the idle flag is up  |
+| the poll | jobs that have just become due, changed endpoints, and due probes  | every 25 ms to poll_s without NOTIFY|
+| the walk | all other due jobs: late commits, and backlogs that nobody has     | a step a second, faster if needed   |
+"""
+
+import math
+import time
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Protocol
+
+from relay.config.sections import ReplicaSection
+from relay.endpoints.cache import EndpointCache
+from relay.endpoints.store import FIRST, EndpointStore
+from relay.engine.claim.lookback import Overlap
+from relay.model.endpoints import NAME_LENGTH
+from relay.rules.backoff import doubled_s
+from relay.rules.cooldown import Cooldown
+
+_SHORTEST_PAUSE_S = 0.025
+# The poll, and a walk in a hurry, pause so many times as long as their statement took.
+_PAUSE_FACTOR = 3
+_LONG_OVERLAP_EVERY_S = 0.5
+_POLLED_JOBS = 1_000
+_WALKED = 1_000
+# No endpoint is loaded while so many wait for their claim, and no probe taken while so many wait for its end.
+_AT_ONCE = 200
+_MOST_PROBES = 200
+# To load and claim for 200 endpoints stops the event loop for tens of milliseconds. That gains nothing while requests
+# already wait for handshakes, and one event for all tenants would do it many times in a row.
+_AT_ONCE_IF_CONGESTED = 20
+_NO_ROOM_S = 0.005
+# The walk finds those that do not fit.
+_MOST_WANTED = 2_000
+# An endpoint that sifts is loaded again so often, since another replica may have had a success.
+_RELOAD_S = 1.0
+
+
+class Claims(Protocol):
+    """The part of the claim stage that the scout uses; see `relay.engine.claim.policy`."""
+
+    @property
+    def announced(self) -> bool: ...
+
+    @property
+    def due(self) -> int: ...
+
+    def wake(self, name: str) -> None: ...
+
+    def expect(self, name: str, *, only_usual: bool) -> None: ...
+
+
+class EndpointScout:
+    """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
+
+    `seal` encrypts endpoints that were written in SQL, and `on_chores` is called when a replica has to look after the
+    jobs of an endpoint. `congested` returns whether requests wait for their turn to open a connection.
+    `in_crowd` returns whether too many endpoints fail for any to sift, given how many a load has counted.
+    """
+
+    def __init__(
+        self,
+        store: EndpointStore,
+        cache: EndpointCache,
+        claims: Claims,
+        replica: ReplicaSection,
+        *,
+        seal: Callable[[Sequence[str]], Awaitable[int]],
+        on_chores: Callable[[], None],
+        congested: Callable[[], bool],
+        in_crowd: Callable[[int], bool],
+    ) -> None:
+        self._store = store
+        self._cache = cache
+        self._claims = claims
+        self._poll_s = replica.poll_s
+        self._idle_poll_s = max(replica.poll_s, replica.idle_poll_s)
+        self._seal = seal
+        self._on_chores = on_chores
+        self._congested = congested
+        self._in_crowd = in_crowd
+        self._next_reload_s = math.inf
+        # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
+        self._wanted: dict[str, None] = {}
+        self._walked: dict[str, bool] = {}
+        self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S, now_s=time.monotonic())
+        self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
+        self._walked_to = FIRST
+        # The walk hurries until it has come to its end so many times.
+        self._hurried_ends = 1
+        self._cooldown = Cooldown()
+
+    def want(self, name: str) -> bool:
+        """Claims for an endpoint that may have due jobs. Returns True if the next step has to load it first."""
+        if name in self._cache:
+            self._claims.expect(name, only_usual=False)
+            self._claims.wake(name)
+            return False
+        # Any session can send a NOTIFY with any payload.
+        if len(name) == NAME_LENGTH:
+            self._wanted[name] = self._wanted.pop(name, None)
+        if len(self._wanted) > _MOST_WANTED:
+            self._wanted = dict.fromkeys(list(self._wanted)[_MOST_WANTED // 2 :])
+            self.hurry()
+        return True
+
+    def poll_in(self, wait_s: float) -> bool:
+        """Polls after `wait_s` seconds at the latest. Returns whether that is sooner than planned."""
+        planned_s, self._next_poll_s = self._next_poll_s, min(self._next_poll_s, time.monotonic() + wait_s)
+        return self._next_poll_s < planned_s
+
+    def hurry(self) -> None:
+        """Walks through all endpoints without the usual pauses, since due jobs have been missed."""
+        if not self._hurried_ends:
+            self._next_walk_s = 0.0
+        self._hurried_ends = 2
+
+    async def step(self) -> float:
+        """Polls, walks and loads, as far as each is due; returns the seconds until the next step."""
+        if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
+            await self._poll_and_plan()
+        if time.monotonic() >= self._next_walk_s and not self._walked:
+            await self._walk()
+        at_once = _AT_ONCE_IF_CONGESTED if self._congested() else _AT_ONCE
+        room = at_once - self._claims.due
+        # Waiting for more room gives larger batches.
+        if 0 < min(len(self._wanted) + len(self._walked), at_once // 2) <= room:
+            await self._load_found(room)
+        await self._reload_sifting()
+        self._cache.trim()
+        if self._wanted or self._walked:
+            return _NO_ROOM_S
+        next_s = min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s, self._next_reload_s)
+        return max(0.0, next_s - time.monotonic())
+
+    async def _reload_sifting(self) -> None:
+        """Keeps an endpoint that sifts only while it has first attempts, and its row allows them."""
+        if time.monotonic() >= self._next_reload_s:
+            self._cache.drop_idle(self._cache.sifting)
+            if names := list(self._cache.sifting):
+                loaded = await self._load(names)
+                self._cache.drop([name for name in names if name not in loaded])
+            self._next_reload_s = math.inf
+        if self._cache.sifting:
+            self._next_reload_s = min(self._next_reload_s, time.monotonic() + _RELOAD_S)
+
+    async def _poll_and_plan(self) -> None:
+        # A call of `poll_in` during the statements counts. If one of them fails, the next poll is due at once.
+        self._next_poll_s, wait_s = math.inf, 0.0
+        try:
+            wait_s = await self._poll()
+        finally:
+            self.poll_in(wait_s)
+
+    async def _poll(self) -> float:
+        """Returns the seconds until the next poll."""
+        began_s = time.monotonic()
+        reach = self._overlap.reach(began_s)
+        polled = await self._store.poll(lookback_s=began_s - reach.since_s, limit=_POLLED_JOBS)
+        took_s = time.monotonic() - began_s
+        self._overlap.record(reach)
+        self._earliest_poll_s = time.monotonic() + max(_SHORTEST_PAUSE_S, _PAUSE_FACTOR * took_s)
+        self._want_all(polled.names)
+        if polled.more:
+            self.hurry()
+        if polled.chores:
+            self._on_chores()
+        more = polled.changed and await self._take_changed()
+        probe_in_s = polled.probe_in_s if polled.probe_in_s > 0 else await self._take_probes()
+        return 0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s)
+
+    def _next_pause_s(self, *, found: bool) -> float:
+        """The pause doubles up to `poll_s` while polls find nothing, unless a NOTIFY announces every job."""
+        if self._claims.announced:
+            return self._idle_poll_s
+        self._pause_s = doubled_s(0.0 if found else self._pause_s, _SHORTEST_PAUSE_S, self._poll_s)
+        return self._pause_s
+
+    async def _take_changed(self) -> bool:
+        """Seals and loads endpoints that were added or changed; returns whether the next poll may find more."""
+        changed = await self._store.changed(limit=_AT_ONCE)
+        self._want_all(changed.due)
+        sealed = await self._seal(changed.unsealed) if changed.unsealed else 0
+        return sealed > 0 or changed.endpoints == _AT_ONCE
+
+    async def _take_probes(self) -> float:
+        """Loads endpoints whose probe is due; returns the seconds until it should be called again."""
+        room = _MOST_PROBES - self._cache.probes
+        return 0.0 if room > 0 and await self._load([], probes=room) else self._poll_s
+
+    async def _walk(self) -> None:
+        began_s = time.monotonic()
+        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=_AT_ONCE, sifts=not self._in_crowd(0))
+        took_s = time.monotonic() - began_s
+        overdue = set(walked.overdue)
+        self._walked = {name: name in overdue for name in walked.due if name not in self._cache}
+        self._want_all(name for name in overdue if name in self._cache)
+        self._walked_to = walked.after
+        if walked.after == FIRST:
+            self._hurried_ends = max(0, self._hurried_ends - 1)
+        usual_s = max(self._idle_poll_s if self._claims.announced else self._poll_s, self._cooldown.after(took_s))
+        self._next_walk_s = time.monotonic() + (_PAUSE_FACTOR * took_s if self._hurried_ends else usual_s)
+
+    async def _load_found(self, room: int) -> None:
+        """Half of the room is for the latest new jobs and half for the walk, so that neither waits for the other."""
+        # Taken first, since a NOTIFY during the statement needs a newer look. If it fails, the walk finds them.
+        latest = min(len(self._wanted), max(room // 2, room - len(self._walked)))
+        names = [self._wanted.popitem()[0] for _ in range(latest)]
+        walked = dict(self._walked.popitem() for _ in range(min(len(self._walked), room - latest)))
+        if any(map(walked.get, await self._load([*names, *walked]))):
+            self.hurry()
+
+    async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
+        found = await self._store.load(names, probes=probes)
+        if self._in_crowd(max((each.sifting for each in found), default=0)):
+            found = [each._replace(sifts=False) for each in found if each.has_probe or not each.sifts]
+        loaded, usual = self._cache.add(found), {each.name for each in found if each.usual}
+        for name in loaded:
+            self._claims.expect(name, only_usual=name in usual)
+            self._claims.wake(name)
+        return loaded
+
+    def _want_all(self, names: Iterable[str]) -> None:
+        """Claims for the endpoints that a poll or a walk has found, or has them loaded.
+
+        Unlike a NOTIFY, polls and walks report a job until it is claimed, so the claim need not search further back.
+        """
+        for name in names:
+            if name in self._cache:
+                self._claims.wake(name)
+            else:
+                self.want(name)

@@ -1,0 +1,92 @@
+-- Writes what the attempts of a settle say about their endpoints; see relay/endpoints/outcome.py. A healthy endpoint
+-- is only read. Triggers write the events. Returns one row with the seconds until the next probe among these, if any.
+--
+-- After `failures_to_probe` failures in a row, or a Retry-After, an endpoint is probing until it answers. Its next probe
+-- comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far off is
+-- rounded to 30 s, so that those of many endpoints share their statements.
+--
+-- If it has `erred`, it may take other jobs. So it sifts beside its probes, until it has failed for an hour; see
+-- relay/engine/flow/flow_control.py. A learned limit is written at most every ten seconds for its own sake.
+--
+-- The time for which it has failed grows only up to `retry_at`, when the next attempt was planned. So an outage of the
+-- relay, or a missing key, brings no endpoint closer to being disabled.
+--
+-- fence   the version that the replica had cached, so an attempt at a former URL counts for nothing. Each failure that
+--         leaves the endpoint probing makes a new version, by which the other replicas stop sending; unless the
+--         endpoint sifts before and after it.
+-- locks   the rows that change, SKIP LOCKED: an application may hold one for long, and the next attempt counts instead.
+-- index   endpoint_pkey.
+WITH counted AS MATERIALIZED (
+    SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, o.erred, o.at_once, o.per_s, n.failures,
+           n.failures >= %(failures_to_probe)s OR o.wait_s IS NOT NULL OR (e.probing AND NOT o.answered) AS probing,
+           CASE WHEN o.delivered THEN 0
+                ELSE e.failed_for_s + CASE WHEN e.retry_at > e.failed_at
+                                           THEN greatest(0, extract(epoch FROM least(now(), e.retry_at) - e.failed_at))
+                                           ELSE 0 END
+           END AS failed_for_s
+      FROM unnest(%(names)s::text[], %(versions)s::bigint[], %(delivered)s::boolean[], %(answered)s::boolean[],
+                  %(gone)s::boolean[], %(failures)s::integer[], %(errors)s::text[], %(waits_s)s::float8[],
+                  %(retries_s)s::float8[], %(erred)s::boolean[], %(at_once)s::integer[], %(per_s)s::float8[])
+           AS o (name, version, delivered, answered, gone, failures, error, wait_s, retry_s, erred, at_once, per_s)
+     CROSS JOIN LATERAL (
+           SELECT k.failures, k.probing, k.failed_for_s, k.failed_at, k.retry_at
+             FROM outbox.endpoint k
+            WHERE k.name = o.name AND k.version = o.version
+              AND (o.error IS NOT NULL OR o.wait_s IS NOT NULL OR k.failing_since IS NOT NULL OR k.probing
+                   OR o.at_once IS NOT NULL AND (k.learned_at > now() - interval '10 s') IS NOT TRUE)
+              FOR UPDATE SKIP LOCKED
+           ) e
+     CROSS JOIN LATERAL (SELECT o.failures + CASE WHEN o.answered THEN 0 ELSE e.failures END) AS n (failures)
+),
+planned AS MATERIALIZED (
+    SELECT c.*,
+           CASE WHEN NOT c.probing THEN NULL
+                WHEN w.wait_s < 300 THEN now() + w.wait_s * interval '1 s'
+                ELSE to_timestamp(30 * ceil((extract(epoch FROM now()) + w.wait_s) / 30))
+           END AS probe_at,
+           CASE WHEN c.probing AND c.erred AND c.wait_s IS NULL AND c.failed_for_s < 3600
+                THEN now() + (3600 - c.failed_for_s) * interval '1 s'
+           END AS sifts_until,
+           CASE WHEN c.gone THEN 'it has answered 410 Gone'
+                WHEN c.error IS NOT NULL AND c.failed_for_s >= %(disable_after_s)s::float8
+                THEN 'it has failed for too long: ' || c.error
+           END AS disabled_why
+      FROM counted c
+     CROSS JOIN LATERAL (
+           SELECT greatest(c.wait_s, least(greatest(1, c.failed_for_s / 4), %(probe_cap_s)s::float8))) AS w (wait_s)
+),
+written AS (
+    UPDATE outbox.endpoint e
+       SET failures = p.failures,
+           failing_since = CASE WHEN p.error IS NULL THEN NULL
+                                WHEN p.delivered THEN now()
+                                ELSE coalesce(e.failing_since, now()) END,
+           failing_why = p.error,
+           failed_at = CASE WHEN p.error IS NOT NULL THEN now() END,
+           retry_at = CASE WHEN p.error IS NOT NULL
+                           THEN coalesce(p.probe_at, greatest(e.retry_at, now() + p.retry_s * interval '1 s')) END,
+           failed_for_s = p.failed_for_s,
+           failing = NOT p.delivered AND (e.failing OR p.failed_for_s >= %(failing_after_s)s::float8),
+           probing = p.probing,
+           probe_at = p.probe_at,
+           sifts_until = p.sifts_until,
+           learned_at_once = coalesce(p.at_once, e.learned_at_once),
+           learned_per_s = coalesce(p.per_s, e.learned_per_s),
+           learned_at = CASE WHEN p.at_once IS NULL THEN e.learned_at ELSE now() END,
+           version = e.version + (p.probing AND (e.probing AND e.sifts_until > now() AND p.sifts_until > now()) IS NOT TRUE)::integer,
+           state = CASE WHEN p.disabled_why IS NULL THEN e.state ELSE 'disabled' END,
+           state_by = CASE WHEN p.disabled_why IS NULL THEN e.state_by ELSE 'relay' END,
+           state_why = coalesce(p.disabled_why, e.state_why)
+      FROM planned p
+     WHERE e.name = p.name
+    RETURNING e.name, e.tenant, e.probe_at, p.disabled_why
+),
+recorded AS (
+    INSERT INTO outbox.operation (actor, verb, destination, detail)
+    SELECT %(actor)s::text, 'endpoint disable', w.name, jsonb_build_object('tenant', w.tenant, 'why', w.disabled_why)
+      FROM written w
+     WHERE w.disabled_why IS NOT NULL
+        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        ON CONFLICT (id) DO NOTHING
+)
+SELECT extract(epoch FROM min(w.probe_at) - now())::float8 AS probe_in_s FROM written w

@@ -1,0 +1,10 @@
+-- The live replicas at which the proxy of the endpoints has failed its last test, and why; see relay/engine/fleet/heartbeat.py.
+--
+-- locks   none.
+-- index   replica_pkey: one row for each replica.
+-- order   name.
+SELECT r.state -> 'ep.*' ->> 'proxy' AS why
+  FROM outbox.replica r
+ WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+   AND r.state -> 'ep.*' ? 'proxy'
+ ORDER BY r.name

@@ -1,0 +1,76 @@
+"""The statements by which a replica finds and loads the endpoints that have due jobs."""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from relay.database.connection.pool import Database
+from relay.model.endpoints import StoredEndpoint
+
+#: Where the walk begins; see outbox.after_endpoints.
+FIRST = "ep"
+
+
+class Polled(NamedTuple):
+    """The row of endpoint_newest.sql. The seconds are infinite if nothing is planned."""
+
+    names: Sequence[str]
+    more: bool
+    next_due_s: float
+    probe_in_s: float
+    changed: bool
+    chores: bool
+
+
+class Walked(NamedTuple):
+    """The endpoints with `due` jobs in one step of the walk, those of them that are `overdue`, and where it goes on."""
+
+    due: Sequence[str]
+    overdue: Sequence[str]
+    after: str
+
+
+class Changed(NamedTuple):
+    """How many `endpoints` were taken, those of them that are `unsealed`, and the others that have `due` jobs."""
+
+    endpoints: int
+    unsealed: Sequence[str]
+    due: Sequence[str]
+
+
+class EndpointStore:
+    """The statements of a replica that has the keys `key_ids`."""
+
+    def __init__(self, database: Database, key_ids: Sequence[str], *, lease_s: float) -> None:
+        self._database = database
+        self._keys = {"key_ids": list(key_ids)}
+        self._lease_s = float(lease_s)
+
+    async def poll(self, *, lookback_s: float, limit: int) -> Polled:
+        """Reads the newest `limit` jobs that became due within `lookback_s`, and what else is due."""
+        parameters = {**self._keys, "lookback_s": lookback_s, "limit": limit}
+        [[row]] = await self._database.transact(("endpoint_newest", parameters))
+        next_due_s, probe_in_s = (math.inf if each is None else each for each in (row.next_due_s, row.probe_in_s))
+        return row.into(Polled, next_due_s=next_due_s, probe_in_s=probe_in_s)
+
+    async def walk(self, after: str, *, limit: int, wanted: int, sifts: bool = True) -> Walked:
+        """Visits at most `limit` endpoints with pending jobs, until it has found `wanted` with due ones."""
+        parameters = {"after": after, "limit": limit, "wanted": wanted, "sifts": sifts}
+        [found] = await self._database.transact(("endpoint_walk", parameters))
+        return Walked(
+            due=[row.name for row in found if row.due],
+            overdue=[row.name for row in found if row.overdue],
+            after=next((row.name for row in found if row.more), FIRST),
+        )
+
+    async def changed(self, *, limit: int) -> Changed:
+        """Takes at most `limit` endpoints that were added or changed."""
+        [found] = await self._database.transact(("endpoint_changed", {**self._keys, "limit": limit}))
+        unsealed = [row.name for row in found if row.unsealed]
+        return Changed(len(found), unsealed, [row.name for row in found if row.due and not row.unsealed])
+
+    async def load(self, names: Sequence[str], *, probes: int) -> list[StoredEndpoint]:
+        """Returns those of these endpoints that can be sent to now, and takes at most `probes` probes of others."""
+        parameters = {**self._keys, "names": list(names), "probes": probes, "lease_s": self._lease_s}
+        [found] = await self._database.transact(("endpoint_load", parameters))
+        return [StoredEndpoint(*row) for row in found]

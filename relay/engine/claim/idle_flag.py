@@ -1,0 +1,142 @@
+"""When to raise and lower the idle flag. While it is raised, producers send a NOTIFY with each insert."""
+
+import math
+from collections.abc import Callable
+
+from relay.engine.claim.notify_lock import DATABASE_BURST_S, LockTime, NotifyLock, NotifyLocks
+from relay.engine.flow.fleet_rate_limit import BEAT_S
+from relay.model.notification import CommitTime, Producers
+
+# While jobs come, every beat measures a commit.
+_IDLE_S = 2 * BEAT_S
+# After an idle time, so many commits are worth an early beat. A single job would only have to wait for that beat.
+_COMMITS_TO_MEASURE = 5
+
+
+class IdleFlag:
+    """Wants the flag of one database raised, unless its producers crowd the lock for NOTIFY, alone or with others'.
+
+    A replica that does not hear the NOTIFYs could not count them, so it never raises the flag. Neither does one without
+    `notify`. While the flag is raised, every beat refreshes it (`relay.engine.fleet.heartbeat`).
+
+    `hears` returns whether NOTIFYs reach this replica now. `wake` is called when `to_write` may have changed, and
+    `wake_beat` when a commit should be measured at once.
+    """
+
+    def __init__(
+        self,
+        *,
+        notify: bool,
+        hears: Callable[[], bool],
+        locks: NotifyLocks,
+        wake: Callable[[], None],
+        wake_beat: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._notify = notify
+        self._hears = hears
+        self._locks = locks
+        self._wake = wake
+        self._wake_beat = wake_beat
+        # When a commit was last measured, and how many have been heard since.
+        self._measured_s, self._unmeasured = -math.inf, 0
+        # None until a commit has been measured.
+        self._lock: NotifyLock | None = None
+        self._own_time = LockTime(DATABASE_BURST_S)
+        #: Whether this replica has raised the flag.
+        self.raised = False
+        # Whether the flag has to be lowered although this replica has not raised it.
+        self._must_lower = not notify
+        #: The highest job id at the last look since the flag was written; None before the first.
+        self.last_id: int | None = None
+        # The transactions below this id may have inserted a job before the flag was raised; None if that is not known.
+        self._silent_below: int | None = None
+        self._silent_have_ended = False
+
+    @property
+    def lowered(self) -> bool:
+        """Whether this replica wants no NOTIFY for now, so that jobs arrive unannounced."""
+        return self._notify and not self.raised
+
+    @property
+    def announces(self) -> bool:
+        """Whether a NOTIFY tells this replica of every job that an INSERT makes due, so that it need not poll."""
+        return self.raised and self._silent_have_ended and self._hears()
+
+    @property
+    def needs_look(self) -> bool:
+        """Whether `on_looked` should be called once a second: from the lowering until every job is announced again."""
+        return self._can_raise and not self.announces
+
+    @property
+    def needs_measurement(self) -> bool:
+        """Whether the next beat should time its commit. An idle replica saves those statements."""
+        return self._notify and (self._lock is None or self._unmeasured > 0 or self.needs_look)
+
+    @property
+    def _can_raise(self) -> bool:
+        return self._notify and self._lock is not None and self._hears()
+
+    # What the replica learns
+
+    def on_measured(self, now_s: float, commit: CommitTime) -> None:
+        """Records how long a commit takes, and on which server."""
+        lock = self._locks.setdefault(commit.server, NotifyLock())
+        lock.record(commit.seconds, is_first=now_s - self._measured_s > _IDLE_S)
+        self._measured_s, self._unmeasured = now_s, 0
+        if lock is not self._lock:
+            self._lock = lock
+            lock.watchers.add(self._wake)
+            self._wake()
+
+    def on_commit(self, now_s: float) -> None:
+        """Counts a transaction whose NOTIFY has arrived."""
+        if (lock := self._lock) is None:
+            return
+        self._unmeasured += 1
+        if self._unmeasured == _COMMITS_TO_MEASURE and now_s - self._measured_s > _IDLE_S:
+            self._wake_beat()
+        alone = self._own_time.add(now_s, 1, lock.commit_s)
+        # The commits that still wait for the lock after the flag has fallen are no reason to lower other flags.
+        if alone or (not self._own_time.is_crowded(now_s) and lock.add(now_s, 1)):
+            # The NOTIFY shows that the flag is raised, perhaps by another replica.
+            self._must_lower = True
+            self._wake()
+
+    def on_lowered_elsewhere(self, now_s: float) -> None:
+        """Follows a replica that has lowered the flag, so that no beat of this one raises it again."""
+        self._own_time.crowd(now_s)
+        self._wake()
+
+    def on_looked(self, now_s: float, producers: Producers) -> None:
+        """Records what producers have done since the last look.
+
+        The commits of a whole second count as one burst. So a lowered flag stays down until the lock would be busy for
+        a tenth of the time only, and busy producers are not slowed again and again to find that out.
+        """
+        self.last_id = producers.last_id
+        if self.raised:
+            self._silent_below = self._silent_below or producers.next_transaction
+            self._silent_have_ended = producers.oldest_transaction >= self._silent_below
+        elif (lock := self._lock) is not None and not self._own_time.add(now_s, producers.commits, lock.commit_s):
+            # A database that is busy by itself stays down, so only the others count for the server.
+            lock.add(now_s, producers.commits)
+
+    # What it writes
+
+    def to_write(self, now_s: float) -> bool | None:
+        """Returns True to raise the flag, False to lower it, and None to leave it as it is."""
+        is_crowded = self._own_time.is_crowded(now_s) or (self._lock is not None and self._lock.is_crowded(now_s))
+        if self._can_raise and not is_crowded:
+            # A replica that has just started must look first, since it has heard nothing of busy producers.
+            return None if self.raised or self.last_id is None else True
+        return False if self.raised or self._must_lower else None
+
+    def begin_lowering(self) -> None:
+        """Stops relying on NOTIFYs. Producers see the new value at once, although its commit may wait for the lock."""
+        self.raised, self._must_lower = False, True
+
+    def on_written(self, *, idle: bool) -> None:
+        """Records that the database has the new value."""
+        self.raised, self._must_lower = idle, False
+        self.last_id = self._silent_below = None
+        self._silent_have_ended = False

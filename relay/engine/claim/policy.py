@@ -1,0 +1,327 @@
+"""Decides when to claim for which destinations, how many jobs and from where, and when the scout polls."""
+
+import math
+import random
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+
+from relay.config.sections import ReplicaSection
+from relay.engine.claim.budget import LARGEST_PAYLOAD, Capacities, share
+from relay.engine.claim.idle_flag import IdleFlag
+from relay.engine.claim.plan import LongClaim, ShortClaim, Turn
+from relay.engine.claim.polls import Polls
+from relay.engine.claim.schedule import Schedule
+from relay.engine.claim.search import PRIORITIES, RANGES
+from relay.engine.claim.slow_claims import Slowness
+from relay.model.claim import Claimed, FirstDue, Limit, Range, Scanned
+from relay.model.delivery import Job
+from relay.model.served import ServedDestinations
+
+# While producers send no NOTIFY, claims for a destination stop after this pause and the scout takes over.
+_UNANNOUNCED_PAUSE_S = 0.05
+# The longest pause while the fleet is at the limit of a destination, or while another replica claims for it.
+_SHARED_PAUSE_S = 0.05
+# A claim reads a few pages for each destination, even without a due job, and all of them wait for its result.
+_MOST_DESTINATIONS = 50
+# The short claim starts at most so many jobs of each range.
+_MOST_FEW = 4
+# Beyond so many parked destinations, the scout leaves them out.
+_MOST_REPORTED = 100
+
+
+class ClaimPolicy:
+    """Plans a claim for every destination whose turn has come and that has free capacity. It does no I/O.
+
+    While every new job is announced by a NOTIFY, claims for a destination stop after the first one that leaves capacity
+    free and no due row. Otherwise the next claim follows 5 ms after one that found jobs. While claims find nothing, the
+    pause doubles up to `poll_s`, or up to 50 ms while producers send no NOTIFY; then they stop. They start again when
+    `wake` is called for the destination or the scout reports due jobs.
+
+    Without `polls`, claims never repeat for jobs that may have arrived. That is for endpoints, which are too many.
+
+    `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
+    """
+
+    def __init__(
+        self,
+        destinations: ServedDestinations,
+        replica: ReplicaSection,
+        *,
+        dispatcher: Capacities,
+        flag: IdleFlag,
+        wake_claim: Callable[[], None],
+        clock: Callable[[], float],
+        rng: random.Random,
+        polls: bool = True,
+    ) -> None:
+        self._repeats = polls
+        self._destinations = destinations
+        self._poll_s = replica.poll_s
+        self._dispatcher = dispatcher
+        self._wake_claim = wake_claim
+        self._clock = clock
+        self._rng = rng
+        self._flag = flag
+        self._polls = Polls(self._flag, poll_s=replica.poll_s, idle_poll_s=replica.idle_poll_s, rng=rng)
+        self._slowness = Slowness()
+        self._schedules = {name: Schedule(replica.poll_s) for name in destinations}
+        # The schedules that have a next claim. Of thousands of destinations, all but a few may have none.
+        self._active = dict(self._schedules)
+        destinations.watch(self._on_replaced)
+
+    # What makes a claim due
+
+    def wake(self, name: str) -> None:
+        """Claims for a destination at once, since a job may be due. Ignores a name that this replica does not serve."""
+        if schedule := self._schedules.get(name):
+            schedule.wake(self._clock())
+            self._activate(name, schedule)
+
+    @property
+    def announced(self) -> bool:
+        """Whether a NOTIFY tells this replica of every job that an INSERT makes due."""
+        return self._flag.announces
+
+    @property
+    def due(self) -> int:
+        """How many destinations wait for their turn."""
+        now_s = self._clock()
+        return sum(each.next_claim_s <= now_s for each in self._active.values())
+
+    def expect(self, name: str, *, only_usual: bool) -> None:
+        """Sets whether a destination's next claim may search only the first attempts of the default priority."""
+        self._schedules[name].search.only_usual = only_usual
+
+    def rests(self, name: str) -> bool:
+        """Whether no claim is planned for a destination, because no due job of it is known."""
+        return name not in self._active and not self._schedules[name].parked
+
+    def on_glanced(self, names: Sequence[str]) -> None:
+        """Claims for the destinations that have new due jobs, unless they have no free capacity."""
+        now_s = self._clock()
+        for name in names:
+            if (schedule := self._schedules.get(name)) and schedule.has_due(now_s):
+                self._activate(name, schedule)
+
+    def _on_replaced(self, names: Sequence[str]) -> None:
+        """Claims at once for new destinations, and no more for removed ones."""
+        for name in names:
+            if name not in self._destinations:
+                del self._schedules[name]
+                self._active.pop(name, None)
+            elif name not in self._schedules:
+                self._schedules[name] = self._active[name] = Schedule(self._poll_s)
+            elif self._schedules[name].parked:
+                self.wake(name)  # its new settings may allow more
+        self._wake_claim()
+
+    def _activate(self, name: str, schedule: Schedule) -> None:
+        self._active[name] = schedule
+        self._wake_claim()
+
+    # The scout's polls
+
+    def poll_allowed_in_s(self) -> float:
+        """The seconds that must pass before the scout polls again; 0 if it may poll now."""
+        return self._polls.allowed_in_s(self._clock())
+
+    def known_backlogs(self) -> list[str]:
+        """The destinations whose backlog is known, so that the scout can skip them; none if they are few.
+
+        The scout keeps reporting a few of them, which keeps its pauses short.
+        """
+        now_s = self._clock()
+        known = [name for name, schedule in self._schedules.items() if schedule.ignores_scout(now_s)]
+        return known if len(known) > _MOST_REPORTED else []
+
+    def on_polled(
+        self, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool = False
+    ) -> float:
+        """Claims for the destinations in which the scout found due jobs; returns the seconds until its next poll.
+
+        `first_due` has the first due row of each range. The next scheduled job becomes due in `next_due_s` seconds, and
+        the scout's query took `took_s` seconds. If it was `marked`, vacuum is held back, and claims use marks too.
+        """
+        now_s = self._clock()
+        pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
+        self._slowness.scouted(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
+        for due in first_due:
+            # The scout also finds the jobs of destinations that only other replicas serve.
+            schedule = self._schedules.get(due.destination)
+            if schedule is not None and schedule.scouted(due, now_s):
+                self._activate(due.destination, schedule)
+        return pause_s
+
+    # The claims to send
+
+    def due_claims(self) -> Iterator[ShortClaim | LongClaim]:
+        """Yields the claims to send now. Destinations with a `max_in_flight_total` get a second, separate one.
+
+        The second claim is planned only when the caller asks for it, after the first has returned. So its shares of the
+        payload budget take the jobs of the first into account.
+        """
+        unlimited: list[Turn] = []
+        limited: list[Turn] = []
+        for turn in self._begin_turns():
+            (unlimited if self._total(turn) is None else limited).append(turn)
+        for turns in (unlimited, limited):
+            if served := [turn for turn in turns if self._is_served(turn)]:
+                yield self._plan_short(served) or self._plan_long(served)
+
+    def next_claim_in_s(self) -> float:
+        """The seconds until the next claim is due; infinite while all destinations rest."""
+        next_claim_s = min((each.next_claim_s for each in self._active.values()), default=math.inf)
+        return max(0.0, next_claim_s - self._clock())
+
+    def _begin_turns(self) -> list[Turn]:
+        """Returns the destinations whose claim is due and that have free capacity; those that were woken come first."""
+        now_s = self._clock()
+        due = [(name, schedule) for name, schedule in self._active.items() if schedule.is_due(now_s)]
+        due.sort(key=lambda each: each[1].next_claim_s)
+        if len(due) > _MOST_DESTINATIONS:
+            # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
+            half = _MOST_DESTINATIONS // 2
+            due[half:] = sorted(due[half:], key=lambda each: (each[1].next_claim_s, -each[1].asked_s))
+        turns: list[Turn] = []
+        for name, schedule in due:
+            if len(turns) == _MOST_DESTINATIONS:
+                break
+            schedule.begin_turn()
+            # It goes last among equals, or the first 50 busy destinations would get every turn.
+            self._active[name] = self._active.pop(name)
+            turn = Turn(name, schedule, self._dispatcher.capacity(name))
+            if turn.capacity.jobs and share(self._dispatcher, name, destinations=1) >= LARGEST_PAYLOAD:
+                turns.append(turn)
+            elif not turn.capacity.jobs and self._dispatcher.will_wake(name):
+                # Each step of the claim loop reads all active schedules, and thousands of destinations may be broken.
+                schedule.park(now_s)
+                self._deactivate_if_resting(turn)
+            else:
+                schedule.skip_turn(until_s=now_s + self._poll_s)
+                if turn.capacity.jobs:
+                    self._dispatcher.report_backlog(name, more=True, retries=False, limit="payload")
+        return turns
+
+    def _plan_short(self, turns: Sequence[Turn]) -> ShortClaim | None:
+        """Returns a short claim if one destination was woken from its rest; None if a long claim is needed."""
+        if len(turns) != 1:
+            return None
+        [turn], now_s = turns, self._clock()
+        # While claims are slow, a long one can start behind the dead index entries.
+        if not turn.schedule.rested or self._total(turn) is not None or now_s < self._slowness.until_s:
+            return None
+        payloads = share(self._dispatcher, turn.name, destinations=1) // LARGEST_PAYLOAD
+        width = min(_MOST_FEW, min(turn.capacity.jobs, payloads) // RANGES, turn.capacity.retries // len(PRIORITIES))
+        if width <= 1:
+            return None
+        # If this claim fails, a long one is next.
+        turn.schedule.forget_rest()
+        return ShortClaim(turn, width, now_s)
+
+    def _plan_long(self, turns: Sequence[Turn]) -> LongClaim:
+        now_s = self._clock()
+        slow = now_s < self._slowness.until_s
+        shares = {turn.name: share(self._dispatcher, turn.name, destinations=len(turns)) for turn in turns}
+        totals = {turn.name: total for turn in turns if (total := self._total(turn)) is not None}
+        ranges: list[Range] = []
+        for name, schedule, capacity in turns:
+            schedule.search.begin(now_s)
+            ranges += schedule.search.ranges(name, capacity, shares[name], slow=slow, rested=schedule.rested)
+        return LongClaim(turns, ranges, shares, totals, now_s)
+
+    def _total(self, turn: Turn) -> int | None:
+        return self._destinations[turn.name].max_in_flight_total
+
+    def _is_served(self, turn: Turn) -> bool:
+        """Whether the destination of a turn is still served. One that was removed and added again is not."""
+        return self._schedules.get(turn.name) is turn.schedule
+
+    # The results of claims
+
+    def on_short_claim(self, claim: ShortClaim, jobs: Sequence[Job], *, more: bool) -> None:
+        """Plans the next claim after a short one. If `more` jobs may be due, a long claim follows at once."""
+        now_s, turn = self._clock(), claim.turn
+        self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(jobs))
+        if not self._is_served(turn):
+            return
+        # This also sets the length of later pauses, so it is needed even if the next claim follows at once.
+        self._pause(turn.schedule, now_s, found=bool(jobs), skipped=False)
+        if more:
+            turn.schedule.continue_at(0.0)
+        self._deactivate_if_resting(turn)
+        self._dispatcher.report_backlog(turn.name, more=False, retries=False, limit=None)
+
+    def on_long_claim(self, claim: LongClaim, claimed: Claimed) -> None:
+        """Plans the next claim of each destination, by what this claim found for it and how much capacity it left."""
+        now_s = self._clock()
+        self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(claimed.jobs))
+        jobs: defaultdict[str, list[Job]] = defaultdict(list)
+        for job in claimed.jobs:
+            jobs[job.destination].append(job)
+        scanned: defaultdict[str, list[Scanned]] = defaultdict(list)
+        for each in claimed.scanned:
+            scanned[each.destination].append(each)
+        for turn in filter(self._is_served, claim.turns):
+            self._end_turn(
+                turn,
+                now_s,
+                jobs[turn.name],
+                scanned[turn.name],
+                payload_bytes=claim.shares[turn.name],
+                fleet_left=claimed.left.get(turn.name, turn.capacity.jobs),
+            )
+
+    def _end_turn(
+        self,
+        turn: Turn,
+        now_s: float,
+        jobs: Sequence[Job],
+        scanned: Sequence[Scanned],
+        *,
+        payload_bytes: int,
+        fleet_left: int | None,
+    ) -> None:
+        """Plans the next claim of one destination after a long claim, and tells the dispatcher what that one left.
+
+        `fleet_left` is how many jobs the whole fleet could still start; None if another replica was claiming.
+        """
+        name, schedule, capacity = turn
+        allowed = min(capacity.jobs, fleet_left or 0)
+        slots_full = len(jobs) >= allowed
+        full = slots_full or payload_bytes - sum(len(job.body) for job in jobs) < LARGEST_PAYLOAD
+        retries_full = sum(job.is_retry for job in jobs) >= min(capacity.retries, allowed)
+
+        schedule.forget_rest()
+        if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full):
+            schedule.continue_at(now_s)
+        elif full:
+            # A slot that becomes free in this replica wakes the destination. One in another replica does not, so the
+            # next claim has to follow soon if the fleet's limit was the reason.
+            shared_s = _SHARED_PAUSE_S * self._rng.uniform(0.2, 1.0)
+            schedule.wait_for_capacity(until_s=now_s + (shared_s if allowed < capacity.jobs else self._poll_s))
+        else:
+            # A row is left where the lane's holder is locked, most often by a settle that does not see the row yet.
+            skipped = sum(each.rows for each in scanned) > len(jobs)
+            self._pause(schedule, now_s, found=bool(jobs), skipped=skipped)
+        self._deactivate_if_resting(turn)
+
+        limit: Limit | None = None
+        if fleet_left == 0:
+            limit = "total"
+        elif full and not slots_full:
+            limit = "payload"
+        self._dispatcher.report_backlog(name, more=full, retries=retries_full, limit=limit)
+
+    def _pause(self, schedule: Schedule, now_s: float, *, found: bool, skipped: bool) -> None:
+        """Ends a turn that left capacity free. No NOTIFY will announce a due row that the claim has `skipped`."""
+        if found and self._flag.lowered:
+            self._polls.stay_quick()
+        if not skipped and (not self._repeats or self._flag.announces):
+            schedule.rest()
+        else:
+            longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s
+            schedule.pause(now_s, found=found, longest_s=longest_s, rng=self._rng)
+
+    def _deactivate_if_resting(self, turn: Turn) -> None:
+        if turn.schedule.next_claim_s == math.inf:
+            del self._active[turn.name]

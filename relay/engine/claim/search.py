@@ -1,0 +1,177 @@
+"""Where to search for the due jobs of one destination: which ranges of the due index, from which row, how many rows.
+
+The due index keeps the first attempts and the retries of each priority in a range of their own.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from relay.engine.claim.lookback import Overlap
+from relay.model.claim import START, Capacity, Claimed, Cursor, FirstDue, Range, Scanned
+from relay.text.times import EARLIEST
+
+PRIORITIES = (0, 1, 2, 3)
+RANGES = 2 * len(PRIORITIES)
+WIDEST = 4_096
+# Every eighth claim searches the least urgent priority first, so that none starves.
+_PRIORITY_TURNS = 8
+# Every third claim searches retries before first attempts, so that neither starves the other where rate tokens, not
+# slots, are scarce. 3 and 8 have no common divisor, so every combination of the two orders occurs.
+_RETRY_TURNS = 3
+# While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
+# entries in front. The scout finds jobs that commit too late even for the long overlap.
+_LONG_OVERLAP_EVERY_S = 0.25
+# Claims from a backlog start at the first due row that the scout found, but only if they follow each other this
+# closely. Rarer claims would save little, and a job that they miss would wait long for the next claim.
+_FREQUENT_S = 0.1
+
+
+class _RangeKey(NamedTuple):
+    """Which range: the retries or the first attempts of a priority."""
+
+    priority: int
+    retries: bool
+
+
+_USUAL = _RangeKey(priority=1, retries=False)
+
+
+class Search:
+    """Says where the next claim searches, and records how far claims have come."""
+
+    __slots__ = (
+        "_backlog",
+        "_began_s",
+        "_continue_after",
+        "_first_due",
+        "_overlap",
+        "_read_up_to",
+        "_turn",
+        "_width",
+        "only_usual",
+    )
+
+    def __init__(self) -> None:
+        #: Whether the next claim may leave out all ranges but the first attempts of the default priority.
+        self.only_usual = False
+        self._width = 0
+        self._turn = 0
+        self._began_s = 0.0
+        self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S)
+        # While a search goes on over several claims: the last row read in each range that has more.
+        self._continue_after: dict[_RangeKey, Cursor] = {}
+        # The `run_at` of the last row that the latest claim read.
+        self._read_up_to: dict[_RangeKey, datetime] = {}
+        # The first due row as the scout found it, until a claim has started there.
+        self._first_due: dict[_RangeKey, Cursor] = {}
+        # The ranges that have more rows than claims can take, each with the row at which claims start. Once the scout
+        # has found the first due row, they start there, which skips the dead entries of all jobs since the last vacuum.
+        self._backlog: dict[_RangeKey, Cursor] = {}
+
+    def begin(self, now_s: float) -> None:
+        """Records that a claim begins, in seconds on the monotonic clock."""
+        if now_s - self._began_s > _FREQUENT_S:
+            self._backlog = {}
+        self._began_s = now_s
+
+    def ranges(
+        self, name: str, capacity: Capacity, payload_bytes: int, *, slow: bool, rested: bool = False
+    ) -> list[Range]:
+        """Returns the ranges for the next claim; while claims are `slow`, they start behind the dead entries.
+
+        `rested` says that no claim was planned until a NOTIFY arrived. Such claims are rare and take the long overlap.
+        """
+        self._turn += 1
+        reach = self._overlap.reach(self._began_s, force_long=rested)
+        self._overlap.record(reach)
+        overlap = timedelta(seconds=reach.overlap_s)
+        ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
+        for key in [_USUAL] if only_usual else _range_keys(self._turn):
+            width = self._rows(capacity, retries=key.retries)
+            if width and (not self._continue_after or key in self._continue_after):
+                after = self._continue_after.get(key) or (
+                    self._start(key, overlap) if slow else self._backlog.get(key, START)
+                )
+                ranges.append(
+                    Range(name, key.priority, capacity.jobs, width, after, payload_bytes, key.retries, capacity.retries)
+                )
+        return ranges
+
+    def record(self, scanned: Sequence[Scanned], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
+        """Records the rows that a claim read. Returns True in the two cases where the next one must follow at once.
+
+        In the first case, the claim left capacity free although a range has more rows. The rows that it read then
+        belong to a few lanes, or to locked ones. The next claim continues behind them and reads twice as many.
+
+        In the second case, a backlog has ended. Its claims started at the scout's row, so they may have missed a job
+        that was committed in front of that row.
+
+        `full` means that the claim left no capacity, `retries_full` that it left none for retries.
+        """
+        self._read_up_to |= {
+            _RangeKey(each.priority, each.retries): each.last.run_at for each in scanned if each.last.run_at
+        }
+        more = {
+            _RangeKey(each.priority, each.retries): each.last
+            for each in scanned
+            # Further retries are left alone while none may start.
+            if each.rows >= self._rows(capacity, retries=each.retries) and not (each.retries and retries_full)
+        }
+        backlog_ended = not full and any(start != START for start in self._backlog.values())
+        self._backlog = {key: self._backlog.get(key, START) for key in more} if full else {}
+        if full or backlog_ended or not more:
+            self._continue_after, self._width = {}, 0
+            return backlog_ended
+        self._continue_after, self._width = more, min(WIDEST, 2 * max(self._width, capacity.jobs))
+        return True
+
+    def include(self, due: FirstDue) -> None:
+        """Makes the next search of a range start no later than at its first due row, as the scout found it."""
+        key = _RangeKey(due.priority, due.retries)
+        self._first_due[key] = due.before
+        if key in self._backlog:
+            self._backlog[key] = due.before
+
+    def _start(self, key: _RangeKey, overlap: timedelta) -> Cursor:
+        # Not merged into `_read_up_to`: a claim under way, which does not know of this row, would overwrite it.
+        first_due = self._first_due.pop(key, None)
+        if (read_up_to := self._read_up_to.get(key)) is None:
+            return first_due or START
+        if read_up_to - EARLIEST < overlap:
+            return START
+        start = Cursor(read_up_to - overlap)
+        start = min(first_due or start, start)
+        # The jobs of a backlog may all have one `run_at`, so that the overlap would include every dead entry.
+        front = self._backlog.get(key, START)
+        return start if front == START else max(front, start)
+
+    def _rows(self, capacity: Capacity, *, retries: bool) -> int:
+        """How many rows of a range to read: none of retries if no retry may start."""
+        wanted = capacity.retries if retries else capacity.jobs
+        return wanted and min(WIDEST, max(self._width, wanted))
+
+
+def with_newest(ranges: Sequence[Range], newest: Sequence[FirstDue]) -> Sequence[Range]:
+    """Returns the ranges, behind a range of one row for each of the `newest` jobs."""
+    if not newest:
+        return ranges
+    before = {(each.destination, each.priority, each.retries): each.before for each in newest}
+    keyed = ((each, (each.destination, each.priority, each.retries)) for each in ranges)
+    return [*(replace(each, after=before[key], width=1) for each, key in keyed if key in before), *ranges]
+
+
+def without_newest(claimed: Claimed, newest: Sequence[FirstDue]) -> Claimed:
+    """Leaves the ranges of `with_newest` out of what was scanned, since no search must continue behind them."""
+    if not newest:
+        return claimed
+    ids = {each.before.id + 1 for each in newest}
+    return replace(claimed, scanned=[each for each in claimed.scanned if each.rows > 1 or each.last.id not in ids])
+
+
+def _range_keys(turn: int) -> list[_RangeKey]:
+    """The ranges in the order in which the claim of this turn searches them."""
+    priorities = PRIORITIES if turn % _PRIORITY_TURNS else PRIORITIES[::-1]
+    kinds = (False, True) if turn % _RETRY_TURNS else (True, False)
+    return [_RangeKey(priority, retries) for priority in priorities for retries in kinds]

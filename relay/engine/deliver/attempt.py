@@ -1,0 +1,170 @@
+"""Makes one attempt: builds the request, sends it, and decides from the answer what becomes of the job."""
+
+import logging
+import math
+import random
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from relay.config.cross_checks import LEASE_MARGIN_S
+from relay.endpoints.outcome import concealed, judged
+from relay.engine.deliver.outcome import decide
+from relay.engine.flow.flow_control import signal
+from relay.errors import UnsentError
+from relay.http.resources.cpu_wait import Wait
+from relay.http.resources.shortage import shortage
+from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement, Signal
+from relay.model.destination import Destination, RequestForm
+from relay.rules.matching.discard import expires_s
+from relay.rules.outcomes.classify import requested_wait_s
+from relay.rules.requests.body import UnusableBodyError, shaped
+from relay.rules.requests.headers import headers
+from relay.rules.requests.method_and_path import PLAIN, filled, form_of
+from relay.slices import in_turns
+from relay.telemetry import event, shortages
+
+if TYPE_CHECKING:
+    # Imported where spans are made; see relay.telemetry.otlp.
+    from relay.telemetry.traces import Attempt, TraceHeaders, Traces
+
+# After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
+_GONE_HOLD_S = 1.0
+# An attempt starts only if its lease outlasts the deadline by a margin. Waiting for the CPU may use one second of that.
+_SETTLE_S = LEASE_MARGIN_S - 1.0
+# Requests that wait in line for handshakes end one by one, and a settle for each would take a quarter of the CPU time.
+# So the outcome of such a request lingers for a share of the time that it has waited.
+_LINGERS_AFTER_S, _LINGER_SHARE, _LONGEST_LINGER_S = 0.02, 0.25, 0.05
+
+Send = Callable[[Destination, list[tuple[str, str]], bytes, float, Wait, RequestForm], Awaitable[Result]]
+
+
+class Deliverer:
+    """Makes attempts. Every failure is a returned value; only cancellation is raised.
+
+    `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After. With `traces`,
+    each attempt has a span, and the receiver gets its context instead of the producer's. `remaining_s` returns how
+    long a job's lease still lasts, which limits how long its attempt may wait for the replica's CPU.
+    """
+
+    def __init__(
+        self,
+        send: Send,
+        rng: random.Random,
+        traces: "Traces | None" = None,
+        *,
+        epoch_s: Callable[[], float] = time.time,
+        remaining_s: Callable[[Job], float] = lambda _job: math.inf,
+    ) -> None:
+        self._send = send
+        self._epoch_s = epoch_s
+        self._remaining_s = remaining_s
+        self._rng = rng
+        self._traces = traces
+
+    def deliver(self, job: Job, destination: Destination) -> Coroutine[None, None, AttemptResult]:
+        """Sends `job` once, within the destination's deadline."""
+        traced = self._traces.attempt(job, destination) if self._traces else ()
+        if isinstance(traced, tuple):
+            return self._attempt(job, destination, traced, None)
+        return self._attempt_in_span(job, destination, traced)
+
+    async def _attempt_in_span(self, job: Job, destination: Destination, attempt: "Attempt") -> AttemptResult:
+        with attempt:
+            return await self._attempt(job, destination, attempt.headers, attempt)
+
+    async def _attempt(
+        self, job: Job, destination: Destination, context: "TraceHeaders | tuple[()]", attempt: "Attempt | None"
+    ) -> AttemptResult:
+        started_s = time.monotonic()
+        now_epoch_s = self._epoch_s()
+        wait = Wait(destination, self._remaining_s(job) - destination.deadline_s - _SETTLE_S, job.due_s)
+        form = PLAIN
+        result: Result
+        try:
+            forms = destination.requests
+            found = filled(form_of(forms, job.topic), job, job.database) if forms else PLAIN
+            if isinstance(found, Fault):
+                result = found
+            else:
+                form, outgoing = found, job
+                if form.body or form.content_type:  # `is_shaped`, without a call for each attempt
+                    outgoing, wait = await self._shaped(job, destination, form)
+                    started_s, now_epoch_s = time.monotonic(), self._epoch_s()
+                sent = headers(outgoing, destination, int(now_epoch_s), *context)
+                result = await self._send(destination, sent, outgoing.body, expires_s(job, destination), wait, form)
+        except UnusableBodyError as why:
+            result = Fault(ErrorClass.BODY, str(why))
+        except UnsentError:
+            # The job waits again. If it has expired, it is discarded as every waiting job is.
+            return _released(job, "neutral", attempt)
+        except Exception as bug:  # noqa: BLE001 - a bug of the relay fails this attempt, not the replica
+            if lack := shortage(bug):
+                # Neither the job nor its destination is at fault.
+                shortages.report(lack)
+                return _released(job, "shortage", attempt)
+            trace_id = attempt.trace_id if attempt else None
+            event(
+                logging.ERROR,
+                "attempt_crashed",
+                database=job.database,
+                job=job.id,
+                destination=destination.name,
+                trace_id=trace_id,
+                fault=bug,
+            )
+            result = Fault(ErrorClass.INTERNAL, f"{type(bug).__name__} in the relay; its log has the traceback")
+        if destination.tenancy is not None:
+            result = concealed(result)
+        waited_s = wait.spent_s
+        settlement = decide(
+            job,
+            result,
+            destination,
+            # A timeout is noticed a little late, which histograms would show as much longer than the deadline.
+            duration_s=min(time.monotonic() - started_s - waited_s, destination.deadline_s),
+            rng=self._rng.random(),
+            now_epoch_s=now_epoch_s,
+            form=form,
+        )
+        if waited_s > _LINGERS_AFTER_S:
+            settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
+        ended = _ended(settlement, result, now_epoch_s)
+        if destination.tenancy is not None:
+            ended = judged(ended, result, destination, destination.tenancy)
+        return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
+
+    async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:
+        """Returns the job as it is sent, and how long it may wait from now on.
+
+        Many large payloads take seconds together, in which the lease may not have been renewed. A request that outlasts
+        its lease can arrive after its successor, so this raises UnsentError unless the lease still covers it.
+        """
+        outgoing = await in_turns(shaped(job, form, destination.key_suffix))
+        spare_s = self._remaining_s(job) - destination.deadline_s - _SETTLE_S
+        if spare_s < 0:
+            raise UnsentError("the lease no longer covers the request")
+        return outgoing, Wait(destination, spare_s, job.due_s)
+
+
+def _ended(settlement: Settlement, result: Result, now_epoch_s: float) -> AttemptResult:
+    if settlement.status == "done":
+        return AttemptResult(settlement, "success")
+    if settlement.pauses:
+        return AttemptResult(settlement, "failure", _GONE_HOLD_S)
+    return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))
+
+
+def _released(job: Job, outcome: Signal, attempt: "Attempt | None") -> AttemptResult:
+    if attempt is not None:
+        attempt.record_release()
+    return AttemptResult(Settlement(job, "pending", charged=False), outcome)
+
+
+def _traced(attempt: "Attempt", result: Result, settlement: Settlement) -> Settlement:
+    """Records the outcome in the span, and the span's trace id in the failure."""
+    attempt.record(result, settlement)
+    if settlement.failure is None:
+        return settlement
+    return replace(settlement, failure=replace(settlement.failure, trace_id=attempt.trace_id))

@@ -1,0 +1,1 @@
+"""Dispatch: holds the claimed jobs, and starts each when its destination has a free slot."""

@@ -1,0 +1,117 @@
+"""Applies the rule of fair slots to the queues of a dispatcher."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable, Iterable
+
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import CROWD_ABOVE, RECENT_S, FairSlots
+from relay.model.claim import Capacity
+from relay.model.delivery import Signal
+
+_LAPSE_S = 1.0
+# Endpoints leave the cache when they are part of a crowd, so it would seem to be gone at once.
+_CROWD_LASTS_S = 10.0
+
+
+class SharedSlots:
+    """The slots of the connection budget. A queue holds one for each request in flight.
+
+    It holds spare ones from when a claim is planned until that claim has returned. Otherwise the destinations of one
+    claim would all count on the same free slots, and their jobs would have to be released. Spare slots lapse
+    after a second, since the claim at a silent database returns only after its timeout.
+    """
+
+    def __init__(self, rule: FairSlots) -> None:
+        #: Decides who gets a slot. Other threads may read its counts.
+        self.rule = rule
+        #: For each `Account.database`: the callback for a destination that waited in line and now holds a slot.
+        self.on_admitted: dict[str, Callable[[str], None]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        # The queues that may hold spare slots, and since when; the oldest first.
+        self._spare: dict[DestinationQueue, float] = {}
+        self._lapse_timer: asyncio.TimerHandle | None = None
+        self._crowd_until_s = -math.inf
+
+    def in_crowd(self, now_s: float, sifting: int = 0) -> bool:
+        """Whether this replica's failing endpoints, or the `sifting` ones of a database, are a crowd or lately were."""
+        if self.rule.crowded or sifting > CROWD_ABOVE:
+            self._crowd_until_s = now_s + _CROWD_LASTS_S
+        return now_s < self._crowd_until_s
+
+    def reserve(self, queue: DestinationQueue, now_s: float) -> Capacity:
+        """Takes the slots for a claim, as far as the rule grants them; returns how many jobs may be claimed."""
+        account = queue.account
+        wanted = max(0, queue.flow.free(now_s) - queue.spare_slots)
+        queue.short_of_slots = self._take(queue, wanted, now_s) < wanted
+        self.let_lapse(queue, now_s)
+        if not queue.short_of_slots:
+            return queue.capacity(now_s)
+        # Due jobs may be left, so the end of a request has to ask for another claim.
+        queue.backlog = True
+        ahead = account.held > 0 and not account.fails and now_s - account.answered_s <= RECENT_S
+        return queue.capacity(now_s, slots=queue.spare_slots, ahead=ahead)
+
+    def end_claim(self, queue: DestinationQueue) -> None:
+        """Gives back the slots that no request has taken."""
+        self._spare.pop(queue, None)
+        if spare := queue.spare_slots:
+            self.rule.give_back(queue.account, spare)
+            self._admit(time.monotonic())
+
+    def let_lapse(self, queue: DestinationQueue, now_s: float) -> None:
+        """Makes sure that the queue's spare slots are given back, even if no claim ends."""
+        if queue.spare_slots:
+            self._spare.setdefault(queue, now_s)
+            if self._lapse_timer is None:
+                self._lapse_timer = asyncio.get_running_loop().call_later(_LAPSE_S, self._on_lapse)
+
+    def _on_lapse(self) -> None:
+        before_s = time.monotonic() - _LAPSE_S
+        for queue in [queue for queue, since_s in self._spare.items() if since_s <= before_s]:
+            self.end_claim(queue)
+        loop = asyncio.get_running_loop()
+        self._lapse_timer = loop.call_later(_LAPSE_S / 4, self._on_lapse) if self._spare else None
+
+    def take_one(self, queue: DestinationQueue, now_s: float) -> bool:
+        """Whether the queue has a slot for one more request, or gets it."""
+        return queue.spare_slots > 0 or self._take(queue, 1, now_s) > 0
+
+    def has_one(self, queue: DestinationQueue, now_s: float) -> bool:
+        """Whether `take_one` would succeed now."""
+        return queue.spare_slots > 0 or self.rule.available(queue.account, now_s) > 0
+
+    def finish(self, queue: DestinationQueue, outcome: Signal, now_s: float, took_s: float = 0.0) -> None:
+        """Gives back the slot of a request that has ended after `took_s` seconds."""
+        rule = self.rule
+        rule.record(queue.account, outcome, now_s, took_s)
+        rule.give_back(queue.account, 1)
+        if rule.waiting:
+            self._admit(now_s)
+
+    def forget(self, queues: Iterable[DestinationQueue]) -> None:
+        """Takes back the slots of destinations that are no longer served, except those of their open requests."""
+        for queue in queues:
+            self.rule.forget(queue.account)
+            self.rule.give_back(queue.account, queue.spare_slots)
+        self._admit(time.monotonic())
+
+    def _take(self, queue: DestinationQueue, wanted: int, now_s: float) -> int:
+        granted = self.rule.take(queue.account, wanted, now_s)
+        if not granted:
+            self._set_timer(now_s)
+        return granted
+
+    def _admit(self, now_s: float) -> None:
+        for account in self.rule.admit(now_s):
+            self.on_admitted[account.database](account.name)
+        self._set_timer(now_s)
+
+    def _set_timer(self, now_s: float) -> None:
+        if self._timer is None and (wait_s := self.rule.next_round_in_s(now_s)) is not None:
+            self._timer = asyncio.get_running_loop().call_later(wait_s, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._admit(time.monotonic())

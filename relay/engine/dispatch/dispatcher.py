@@ -1,0 +1,424 @@
+"""Starts claimed jobs as their destinations have free slots, and says how many more to claim."""
+
+import asyncio
+import contextvars
+import random
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple, cast
+
+from relay.config.cross_checks import LEASE_MARGIN_S
+from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import FairSlots
+from relay.engine.flow.flow_control import FlowControl
+from relay.model.claim import Capacity, Limit
+from relay.model.delivery import AttemptResult, Job, Settlement
+from relay.model.destination import Destination
+from relay.model.discard import Discard
+from relay.model.served import ServedDestinations
+from relay.rules.matching.discard import expiry, may_be_superseded, rejection
+
+# A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
+CHAIN_LIMIT = 8
+_DRAIN_POLL_S = 0.05
+_MOST_KEPT_FLOWS = 1_024
+
+Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
+
+
+class Stages(NamedTuple):
+    """What the dispatcher needs of one database's other stages."""
+
+    #: Makes one attempt.
+    deliver: Deliver
+    #: Queues the outcome of a job, to be written to the database.
+    settle: Callable[[Settlement], None]
+    #: Returns how long a job's lease still lasts.
+    remaining_s: Callable[[Job], float]
+    #: Checks whether a later job supersedes this one, and hands the job back through `Dispatcher.on_seen`.
+    look_ahead: Callable[[Job, Destination], None]
+
+
+class Dispatcher:
+    """Runs deliveries concurrently, as far as each destination's flow control and the shared `slots` allow.
+
+    `group` owns the tasks, and `wake` asks for a claim for a destination that has free capacity again. The configured
+    destinations have one dispatcher for all databases (`relay.databases.shared_dispatcher`). An endpoint is a row of one
+    database, which is the `owner` of its dispatcher.
+    """
+
+    def __init__(
+        self,
+        destinations: ServedDestinations,
+        *,
+        group: asyncio.TaskGroup,
+        wake: Callable[[str], None],
+        slots: SharedSlots,
+        payloads: PayloadBudget,
+        rng: random.Random,
+        owner: str = "",
+    ) -> None:
+        #: The stages of each database, from before its first claim until `detach`.
+        self.stages: dict[str, Stages] = {}
+        self._destinations = destinations
+        self._owner = owner
+        self._queues = {name: DestinationQueue(each, owner) for name, each in destinations.items()}
+        # The queues of removed destinations that have open requests. If one is added again, these still use up slots.
+        self._removed: dict[str, DestinationQueue] = {}
+        # An endpoint is removed at each Retry-After. What was learned of it has to outlast that.
+        self._flows: dict[str, FlowControl] = {}
+        self._wake = wake
+        self._payloads = payloads
+        self._slots = slots
+        slots.on_admitted[owner] = self._on_admitted
+        self._rng = rng
+        self._group = group
+        # A task must not inherit the context of the database whose claim happens to start it.
+        self._context = contextvars.copy_context()
+        # Each task, with the database of its current job.
+        self._tasks: dict[asyncio.Task[None], str] = {}
+        # The databases that start no more jobs.
+        self._stopped: set[str] = set()
+        destinations.watch(self._on_replaced)
+
+    def _on_replaced(self, names: Sequence[str]) -> None:
+        """Brings the queues of these destinations up to date.
+
+        Jobs that wait for a removed destination are released; its open requests finish as they began.
+        """
+        # The dictionary is replaced and not changed, because another thread may be reading the old one.
+        queues = dict(self._queues)
+        for name in names:
+            destination = self._destinations.get(name)
+            if destination is None:
+                self._removed[name] = queues.pop(name)
+                continue
+            known = queues.get(name) or self._removed.pop(name, None)
+            queues[name] = queue = known or DestinationQueue(destination, self._owner, self._flows.pop(name, None))
+            if queue.destination is not destination:
+                queue.configure(destination)
+            if destination.tenancy is not None:
+                self._slots.rule.presume(queue.account, destination.tenancy.failures)
+        self._queues = queues
+        self._slots.forget([self._removed[name] for name in names if name not in queues])
+        for name in names:
+            if name in queues:
+                queues[name].cancel_timer()
+                self._start(queues[name])
+            else:
+                removed = self._removed[name] if self._removed[name].open_requests else self._let_go(name)
+                removed.cancel_timer()
+                for job in removed.pop_all():
+                    self._count_bytes(removed, -len(job.body))
+                    self._return(job, keeps_place=removed.destination.tenancy is not None)
+
+    def _let_go(self, name: str) -> DestinationQueue:
+        """Forgets and returns the queue of a removed destination. An endpoint that answers keeps its flow control."""
+        queue, now_s = self._removed.pop(name), time.monotonic()
+        if queue.destination.tenancy is not None and queue.flow.has_answered_lately(now_s):
+            self._flows[name] = queue.flow
+            if len(self._flows) > _MOST_KEPT_FLOWS:
+                del self._flows[next(iter(self._flows))]
+        return queue
+
+    def capacity(self, name: str) -> Capacity:
+        """How many jobs may be claimed for a destination now. If any, their slots are kept until `report_backlog`."""
+        queue = self._queues[name]
+        capacity = self._slots.reserve(queue, time.monotonic())
+        if queue.waiting and queue.spare_slots:
+            self._start(queue)
+        if not capacity.jobs:
+            self._slots.end_claim(queue)
+        return capacity
+
+    def will_wake(self, name: str) -> bool:
+        """Whether the dispatcher will call `wake` once this destination has capacity, so polling is not needed."""
+        queue = self._queues[name]
+        if queue.account.waits or (queue.has_timer and queue.flow.wait_s(time.monotonic()) > 0):
+            return True
+        # In a crowd, it gets no slot beside that of its open request.
+        return queue.short_of_slots and queue.flow.in_flight > 0 and queue.account.fails and self._slots.rule.crowded
+
+    @property
+    def slots(self) -> FairSlots:
+        """The slots of the connection budget. Other threads may read their counts."""
+        return self._slots.rule
+
+    @property
+    def queues(self) -> Mapping[str, DestinationQueue]:
+        """The queue of each destination that this replica serves. Other threads may read it."""
+        return self._queues
+
+    def reconsider(self, name: str) -> None:
+        """Starts, claims or releases jobs of a destination, since its flow control or its slots have changed."""
+        self._queues[name].cancel_timer()
+        self._on_timer(self._queues[name])
+
+    def _on_admitted(self, name: str) -> None:
+        self.reconsider(name)
+        if queue := self._queues.get(name):
+            self._slots.let_lapse(queue, time.monotonic())
+
+    def bytes_held(self, name: str) -> int:
+        """The payload bytes of a destination's jobs that wait or are in flight."""
+        return self._queues[name].bytes_held
+
+    def bytes_left(self) -> int:
+        """The payload bytes that may still be claimed for all destinations together."""
+        return self._payloads.left()
+
+    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
+        """Records what the last claim left in the database, so that a free slot can ask for another claim.
+
+        `more` says that the claim used up its capacity, so more jobs may be due. `retries` says the same of its
+        capacity for retries. If the claim could not fill the free slots, `limit` names the limit that stopped it.
+        The jobs of that claim must have been accepted, since the slots that were kept for them are given back.
+        """
+        queue = self._queues[name]
+        queue.backlog, queue.retry_backlog, queue.limit = more, retries, limit
+        self._slots.end_claim(queue)
+
+    def accept(self, jobs: Sequence[Job], *, ahead: bool = False) -> None:
+        """Takes claimed jobs; each one starts, waits briefly for a slot, is discarded by a rule, or is released.
+
+        A job may be claimed again while its request is open: its lease expired, or a crash of the database lost the
+        first claim. It is not sent a second time beside that request. It keeps its new lease until the request ends.
+
+        With `ahead`, the jobs pass some of those that wait.
+        """
+        changed = set()
+        for job in jobs:
+            current = self._queues.get(job.destination)
+            queue = current or self._removed.get(job.destination)
+            if job.database in self._stopped:
+                self._return(job)
+            elif queue is not None and job.key in queue.open_requests:
+                if (older := queue.open_requests[job.key]) is not None:
+                    self._count_bytes(queue, -len(older.body))
+                self._count_bytes(queue, len(job.body))
+                queue.open_requests[job.key] = job
+            elif current is None or (self._payloads.held > self._payloads.size and current.bytes_held):
+                # While the claim was under way, the destination was removed, or other databases used up the bytes.
+                self._return(job)
+            else:
+                self._count_bytes(current, len(job.body))
+                self._admit(current, job, ahead=ahead)
+                changed.add(job.destination)
+        for name in changed:
+            self._start(self._queues[name])
+
+    def _admit(self, queue: DestinationQueue, job: Job, *, ahead: bool) -> None:
+        """Queues a claimed job, unless a rule discards it or may do so."""
+        destination, put = queue.destination, queue.put_ahead if ahead else queue.put
+        if destination.filter is None and not destination.latest_only:
+            put(job)
+        elif discard := expiry(job, destination, time.monotonic()) or rejection(job, destination):
+            self._discard(queue, job, discard)
+        elif may_be_superseded(job, destination) and not self._must_not_wait(queue, job):
+            queue.undecided[job.token, job.database] = job
+            self.stages[job.database].look_ahead(job, destination)
+        else:
+            put(job)
+
+    def _must_not_wait(self, queue: DestinationQueue, job: Job) -> bool:
+        """Whether to send a job without checking for newer versions, because otherwise none might ever be sent.
+
+        There are two cases. Only superseded jobs chain beyond CHAIN_LIMIT, so the producer is then faster than the
+        checks. And a failing destination would lose its slot to a waiting one during each check, and never send its
+        probe.
+        """
+        return job.chained > CHAIN_LIMIT or (queue.account.fails and self._slots.rule.waiting > 0)
+
+    def on_seen(self, job: Job, discard: Discard | None) -> None:
+        """Takes back a job from `look_ahead`, to discard or to send it. Ignores one that was released meanwhile."""
+        queue = self._queues.get(job.destination)
+        if queue is None or queue.undecided.pop((job.token, job.database), None) is None:
+            return
+        if discard is None:
+            queue.put(job)
+            self._start(queue)
+        else:
+            self._discard(queue, job, discard)
+
+    def stop(self, database: str) -> None:
+        """Starts no more jobs of a database, and releases its waiting ones; its open requests go on."""
+        self._stopped.add(database)
+        for queue in self._queues.values():
+            if queue.waiting or queue.undecided:
+                self._release_all(queue, queue.pop_of(database))
+
+    async def drain(self, database: str, timeout_s: float) -> int:
+        """Waits up to `timeout_s` seconds for the open requests of a database; then cuts off the rest.
+
+        Their jobs are released uncharged, and are due a whole `deadline_s` later. Returns how many they are.
+        """
+        until_s = time.monotonic() + timeout_s
+        # A task may continue with another database's job instead of ending, so this polls.
+        while (tasks := self._tasks_of(database)) and (left_s := until_s - time.monotonic()) > 0:
+            await asyncio.wait(tasks, timeout=min(left_s, _DRAIN_POLL_S))
+        await asyncio.sleep(0)  # see `cut_off`
+        late = self._cancel_tasks(database)
+        if late:
+            await asyncio.wait(late)
+        return len(late)
+
+    def cut_off(self, database: str) -> None:
+        """Cuts off the open requests of a database at once and releases their jobs."""
+        # A task that is cancelled before its first step would not release its job. So the tasks are cancelled in the
+        # next turn of the event loop, when all of them have begun.
+        asyncio.get_running_loop().call_soon(self._cancel_tasks, database)
+
+    def detach(self, database: str) -> None:
+        """Removes a database's stages from the dispatcher, after `drain`."""
+        del self.stages[database]
+        self._stopped.discard(database)
+        for name, queue in self._queues.items():
+            # The requests that were cut off have left their slots free.
+            if queue.waiting or queue.backlog:
+                self.reconsider(name)
+
+    def withdraw(self) -> None:
+        """Gives back all slots but those of open requests, and cancels the timers, after the owner has stopped."""
+        self._slots.forget(self._queues.values())
+        for queue in self._queues.values():
+            queue.cancel_timer()
+
+    def close(self) -> None:
+        """Removes this dispatcher from the slots that all dispatchers share, after `drain`."""
+        self.withdraw()
+        del self._slots.on_admitted[self._owner]
+
+    def _tasks_of(self, database: str) -> list[asyncio.Task[None]]:
+        return [task for task, its in self._tasks.items() if its == database and not task.done()]
+
+    def _cancel_tasks(self, database: str) -> list[asyncio.Task[None]]:
+        return [task for task in self._tasks_of(database) if task.cancel()]
+
+    def _start(self, queue: DestinationQueue) -> None:
+        """Starts as many waiting jobs as there are free slots."""
+        now_s = time.monotonic()
+        while (job := self._next(queue, now_s)) is not None:
+            name = f"deliver {queue.destination.name}"
+            task = self._group.create_task(self._work(queue, job), name=name, context=self._context.copy())
+            self._tasks[task] = job.database
+            task.add_done_callback(self._tasks.pop)
+        # A destination that fails may wait in line for minutes.
+        stuck = queue.account.waits and queue.account.fails
+        if queue.waiting:
+            self._release_all(queue, queue.pop_all() if stuck else queue.pop_given_up(now_s))
+        if self._serves(queue):
+            queue.set_timer(now_s, self._on_timer)
+
+    def _next(self, queue: DestinationQueue, now_s: float) -> Job | None:
+        """Takes a slot for the next waiting job and returns the job, or None if none can start."""
+        while queue.waiting and (job := queue.pop_startable(now_s)) is not None:
+            if discard := expiry(job, queue.destination, now_s):
+                self._discard(queue, job, discard)
+            # The lease has to cover the attempt and its settle. The configuration is checked for the same margin.
+            elif self.stages[job.database].remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
+                self._release(queue, job)
+            elif self._slots.take_one(queue, now_s):
+                return queue.start(job, now_s)
+            else:
+                queue.put_back(job)
+                break
+        return None
+
+    async def _work(self, queue: DestinationQueue, job: Job | None) -> None:
+        """Delivers a job, and then others while any can start. A task for each job would cost a tenth more CPU time."""
+        task = cast("asyncio.Task[None]", asyncio.current_task())
+        while job is not None:
+            self._tasks[task] = job.database
+            try:
+                result = await self.stages[job.database].deliver(job, queue.destination)
+            except asyncio.CancelledError:
+                if (newest := queue.cut_off(job)) is not None:
+                    self._count_bytes(queue, -len(job.body))
+                # The receiver may still be at work, so neither this job nor its lane's next one may overtake that.
+                self._release(queue, newest or job, delay_s=queue.destination.deadline_s)
+                self._slots.finish(queue, "neutral", time.monotonic())
+                raise
+            now_s = time.monotonic()
+            self._finish(queue, job, result, now_s)
+            del result  # it would keep the payload in memory during the next request
+            while queue.waiting and (job := queue.pop_surplus(now_s)) is not None:
+                self._release(queue, job)
+            job = self._next(queue, now_s)
+            if not queue.flow.is_full:
+                self._start(queue)
+            if queue.ask_for_claim(now_s):
+                self._wake(queue.destination.name)
+
+    def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:
+        """Frees the slot of an attempt, and settles its job."""
+        settlement = queue.finish(job, result, now_s, self._rng.random())
+        self._slots.finish(queue, result.signal, now_s, result.settlement.duration_s or 0.0)
+        self._count_bytes(queue, -len(job.body))
+        if (newest := queue.open_requests.pop(job.key)) is not None:
+            settlement = self._settle_newest(queue, newest, settlement)
+        if not queue.open_requests and self._removed.get(job.destination) is queue:
+            self._slots.forget([self._let_go(job.destination)])
+        chains = self._may_chain(queue, settlement, now_s)
+        self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
+
+    def _settle_newest(self, queue: DestinationQueue, newest: Job, settlement: Settlement) -> Settlement:
+        """Returns the settlement of a request whose job was claimed again while it was open."""
+        # If another database has taken the place of this one, the same id and key may belong to another event.
+        if settlement.status == "done" and newest.is_same_event(settlement.job):
+            self._count_bytes(queue, -len(newest.body))
+            return replace(settlement, job=newest)
+        # The outcome belongs to the older claim. The newest one makes an attempt of its own, if it still may.
+        if self._serves(queue) and newest.database not in self._stopped:
+            queue.put(newest)
+        else:
+            self._release(queue, newest)
+        return settlement
+
+    def _serves(self, queue: DestinationQueue) -> bool:
+        return self._queues.get(queue.destination.name) is queue
+
+    def _may_chain(self, queue: DestinationQueue, settlement: Settlement, now_s: float) -> bool:
+        """Whether the lane's next job may take over the slot in the settle's transaction."""
+        job = settlement.job
+        if job.entity_key is None or settlement.status == "pending" or settlement.holds_lane:
+            return False
+        if queue.destination.max_in_flight_total is not None and self.stages[job.database].remaining_s(job) <= 0:
+            return False  # the job may be running elsewhere, so the next one would not replace it
+        # A superseded job has not used its lane's turn, and passes it on.
+        superseded = settlement.discard is not None and settlement.discard.reason == "superseded"
+        free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s)
+        turn = superseded or (free and job.chained < CHAIN_LIMIT)
+        return turn and self._serves(queue) and job.database not in self._stopped
+
+    def _discard(self, queue: DestinationQueue, job: Job, discard: Discard) -> None:
+        """Settles a job that a rule discards. It has taken no slot, so flow control learns nothing of it."""
+        now_s = time.monotonic()
+        self._count_bytes(queue, -len(job.body))
+        settlement = Settlement(job, "discarded", charged=False, discard=discard)
+        chains = self._may_chain(queue, settlement, now_s)
+        self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
+        if discard.reason != "superseded":
+            self._wake(queue.destination.name)
+
+    def _release_all(self, queue: DestinationQueue, jobs: Sequence[Job]) -> None:
+        for job in jobs:
+            self._release(queue, job)
+
+    def _release(self, queue: DestinationQueue, job: Job, *, delay_s: float = 0.0) -> None:
+        self._count_bytes(queue, -len(job.body))
+        self._return(job, delay_s)
+
+    def _return(self, job: Job, delay_s: float = 0.0, *, keeps_place: bool = False) -> None:
+        released = Settlement(job, "pending", delay_s=delay_s, charged=False, keeps_place=keeps_place)
+        self.stages[job.database].settle(released)
+
+    def _count_bytes(self, queue: DestinationQueue, change: int) -> None:
+        queue.bytes_held += change
+        self._payloads.held += change
+
+    def _on_timer(self, queue: DestinationQueue) -> None:
+        self._start(queue)
+        self._wake(queue.destination.name)

@@ -1,0 +1,447 @@
+"""The claimed jobs of one destination that wait for a slot, and how many more to claim ahead."""
+
+import asyncio
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, replace
+
+from relay.engine.dispatch.breaker_log import BreakerLog
+from relay.engine.flow.fair_slots import Account
+from relay.engine.flow.fleet_rate_limit import NO_SHARE
+from relay.engine.flow.flow_control import SHORTAGE_S, FlowControl
+from relay.model.claim import Capacity, Limit
+from relay.model.delivery import AttemptResult, Failure, Job, Key, Settlement, Token
+from relay.model.destination import Destination, Tenancy
+from relay.telemetry.sources import Slots
+
+# As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
+_AHEAD_S = 0.05
+# Under a learned limit, time that is lost to a slow claim cannot be made up for with further requests.
+_PACED_AHEAD_S = 0.4
+# At most so many jobs are claimed ahead for each slot. If they wait for `_STALE_S`, the receiver has become slow, and
+# all but one for each slot are released. Otherwise they would keep urgent jobs waiting, and would still be sent long
+# after the destination was paused.
+_MOST_AHEAD = 4
+_STALE_S = 1.0
+# For how long the beat reports the last error of a destination.
+_RECENT_S = 600.0
+# Nothing is known of an endpoint that was just loaded, and it may hang.
+_FIRST_WINDOW = 4
+# Sifting goes from the oldest job on. So often it takes the newest instead, which may be behind thousands of bad ones.
+_NEWEST_EVERY_S = 10.0
+_TIMER_TICK_S = 0.001
+
+
+class DestinationQueue:
+    """One destination: its flow control, its waiting jobs, and how fast its slots become free.
+
+    An endpoint belongs to one `database`. The queue of a configured destination has the jobs of all. `flow` is that
+    of an earlier queue of the endpoint.
+    """
+
+    def __init__(self, destination: Destination, database: str = "", flow: FlowControl | None = None) -> None:
+        self.destination = destination
+        self.flow = flow or FlowControl(self._slots, plans_probes=destination.tenancy is None)
+        self._limit_share()
+        self._configure_flow()
+        if destination.tenancy is not None and flow is None:
+            self.flow.narrow(_FIRST_WINDOW)
+        #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
+        tenant = f"{database} {destination.tenancy.tenant}" if destination.tenancy else ""
+        self.account = Account(destination.name, tenant, database)
+        self.short_of_slots = False
+        #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
+        #: request was open. Then it is the newest claim.
+        self.open_requests: dict[Key, Job | None] = {}
+        self.waiting: deque[Job] = deque()
+        self.waiting_retries = 0
+        #: The jobs of which it is not known yet whether a later one supersedes them. They count as waiting.
+        self.undecided: dict[tuple[Token, str], Job] = {}
+        self._put_s = 0.0
+        # Where `put_ahead` puts the next job.
+        self._ahead = 0
+        #: Whether the last claim used up its capacity, so that more jobs may be due in the database. `retry_backlog`
+        #: says the same of its capacity for retries.
+        self.backlog = self.retry_backlog = False
+        # Whether this queue has asked for a claim, and the claim policy has not called `capacity` since.
+        self._claim_asked = False
+        #: The limit that kept the last claim from filling the free slots, if there was one.
+        self.limit: Limit | None = None
+        #: The payload bytes of the jobs that wait or are in flight.
+        self.bytes_held = 0
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_s = math.inf
+        self._log = BreakerLog(destination.name)
+        self._newest_s = -math.inf
+        # The last failed attempt and when it ended, and the last delivery. They are kept by database, because a
+        # receiver's answer is about its job, and must not be written to another database.
+        self._last_failure: dict[str, tuple[float, Failure]] = {}
+        self._delivered_s: dict[str, float] = {}
+        self._finished = 0
+        self._counted_since_s = time.monotonic()
+        self._finished_per_s = 0.0
+
+    def configure(self, destination: Destination) -> None:
+        """Applies new settings of the destination. The state of its flow control stays."""
+        old, self.destination = self.destination, destination
+        if (old.rate_per_s_total is None) != (destination.rate_per_s_total is None):
+            self._limit_share()
+        self._configure_flow()
+
+    def _configure_flow(self) -> None:
+        """Applies the limits. An endpoint's row plans its probes, so the row's state replaces any wait in memory."""
+        each, now_s = self.destination, time.monotonic()
+        self.flow.configure(
+            self._slots, each.rate_per_s, each.retry.retry_after_cap_s, now_s, deadline_s=each.deadline_s
+        )
+        if each.tenancy is None:
+            return
+        if each.tenancy.probing:
+            self.flow.sift(sifts=each.tenancy.sifts)
+        else:
+            self.flow.end_wait(now_s)
+        if each.tenancy.has_probe:
+            self.flow.probe()
+
+    @property
+    def _slots(self) -> int:
+        own, total = self.destination.max_in_flight, self.destination.max_in_flight_total
+        return own if total is None else min(own, total)
+
+    def _limit_share(self) -> None:
+        """If the whole fleet has a rate limit, lets no job start until a beat has given this replica its share."""
+        self.flow.share(NO_SHARE if self.destination.rate_per_s_total is not None else None, time.monotonic())
+
+    def set_timer(self, now_s: float, on_time: Callable[["DestinationQueue"], None]) -> None:
+        """Calls `on_time` when time alone frees capacity: a rate token, or the next probe after an outage."""
+        change_s = self.flow.next_change_s(now_s)
+        if change_s and (self._timer is None or now_s + change_s < self._timer_s - _TIMER_TICK_S):
+            self.cancel_timer()
+            self._timer = asyncio.get_running_loop().call_later(change_s, self._on_timer, on_time)
+            self._timer_s = now_s + change_s
+
+    def _on_timer(self, on_time: Callable[["DestinationQueue"], None]) -> None:
+        self._timer = None
+        on_time(self)
+
+    def cancel_timer(self) -> None:
+        """Cancels the timer, if one is set."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    @property
+    def has_timer(self) -> bool:
+        """Whether a timer is pending for the next rate token or probe; see `set_timer`."""
+        return self._timer is not None
+
+    @property
+    def spare_slots(self) -> int:
+        """How many slots of the connection budget it holds without a request."""
+        return self.account.held - self.flow.in_flight
+
+    def put(self, job: Job) -> None:
+        """Adds a job behind the others."""
+        self.waiting.append(job)
+        self.waiting_retries += job.is_retry
+        self._put_s = time.monotonic()
+
+    def put_ahead(self, job: Job) -> None:
+        """Inserts a job near the front. Jobs inserted this way alternate with those that were already waiting."""
+        self._ahead = min(self._ahead, len(self.waiting))
+        self.waiting.insert(self._ahead, job)
+        self.waiting_retries += job.is_retry
+        self._ahead += 2
+
+    def put_back(self, job: Job) -> None:
+        """Adds a job in front of the others."""
+        self.waiting.appendleft(job)
+        self.waiting_retries += job.is_retry
+
+    def pop(self) -> Job:
+        """Removes and returns the job that has waited longest."""
+        job = self.waiting.popleft()
+        self.waiting_retries -= job.is_retry
+        if self._ahead:
+            self._ahead -= 1
+        return job
+
+    def pop_all(self) -> list[Job]:
+        """Removes and returns the waiting and undecided jobs."""
+        jobs = [*self.waiting, *self.undecided.values()]
+        self.waiting, self.waiting_retries, self.undecided = deque(), 0, {}
+        return jobs
+
+    def pop_given_up(self, now_s: float) -> list[Job]:
+        """Removes and returns the waiting jobs that other replicas may be able to send sooner."""
+        if self.flow.gives_up(now_s):
+            return self.pop_all()
+        if not (self.waiting_retries and self.flow.gives_up(now_s, retry=True)):
+            return []
+        retries = [job for job in self.waiting if job.is_retry]
+        self.waiting, self.waiting_retries = deque(job for job in self.waiting if not job.is_retry), 0
+        return retries
+
+    def pop_of(self, database: str) -> list[Job]:
+        """Removes and returns the waiting and undecided jobs of one database."""
+        jobs = [job for job in (*self.waiting, *self.undecided.values()) if job.database == database]
+        if jobs:
+            self.waiting = deque(job for job in self.waiting if job.database != database)
+            self.waiting_retries = sum(job.is_retry for job in self.waiting)
+            self.undecided = {key: job for key, job in self.undecided.items() if job.database != database}
+        return jobs
+
+    def has_waiting(self, database: str) -> bool:
+        """Whether a claimed job of a database has not started yet."""
+        return any(job.database == database for job in (*self.waiting, *self.undecided.values()))
+
+    @property
+    def databases(self) -> set[str]:
+        """The databases that have an open request, or a job that waits for one."""
+        return {database for _, _, database in self.open_requests} | {job.database for job in self.waiting}
+
+    def forget(self, database: str) -> None:
+        """Forgets the attempts of a database that has left the list."""
+        self._last_failure.pop(database, None)
+        self._delivered_s.pop(database, None)
+        self._log.forget(database)
+
+    def holds_back(self, now_s: float, *, retry: bool) -> bool:
+        """Whether a further job would have to wait for long, for flow control or for the connection budget."""
+        backlog = self.backlog or (retry and self.retry_backlog)
+        return self.account.waits or self.flow.holds_back(now_s, retry=retry, backlog=backlog)
+
+    def pop_surplus(self, now_s: float) -> Job | None:
+        """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
+        if now_s - self._put_s < _STALE_S or len(self.waiting) <= self.destination.max_in_flight:
+            return None
+        # Unlike `pop`, this leaves `_ahead` as it is. Otherwise the same job could be overtaken at each claim.
+        job = self.waiting.pop()
+        self.waiting_retries -= job.is_retry
+        return job
+
+    def pop_startable(self, now_s: float) -> Job | None:
+        """Removes and returns the first job with a free slot; first attempts pass retries that have to wait."""
+        if not self.waiting or self.flow.free(now_s) <= 0:
+            return None
+        if not self.waiting[0].is_retry or self.flow.free_for_retries(now_s) > 0:
+            return self.pop()
+        for place, job in enumerate(self.waiting):
+            if not job.is_retry:
+                del self.waiting[place]
+                return job
+        return None
+
+    def start(self, job: Job, now_s: float) -> Job:
+        """Takes a slot for the request of a job. Returns the job, marked if its attempt is an extra one."""
+        extra = self.flow.take(now_s, retry=job.is_retry)
+        self.open_requests[job.key] = None
+        return replace(job, extra=True) if extra else job
+
+    def cut_off(self, job: Job) -> Job | None:
+        """Frees the slot of a request that was cut off.
+
+        If the job was claimed again while the request was open, returns the newest claim.
+        """
+        self.flow.release(retry=job.is_retry, extra=job.extra)
+        return self.open_requests.pop(job.key)
+
+    def capacity(self, now_s: float, *, slots: int | None = None, ahead: bool = True) -> Capacity:
+        """How many jobs may be claimed now. `slots` are the free ones, if they are fewer than flow control allows."""
+        self._claim_asked = False
+        prefetch = self._prefetch(now_s) if ahead else 0
+        jobs = (self.flow.free(now_s) if slots is None else slots) + prefetch - self._queued(now_s)
+        retries = max(0, min(jobs, self._retry_room(now_s, prefetch)))
+        return Capacity(max(0, jobs), retries, self._look_for_newest(now_s, probe=retries > 0) if jobs > 0 else 0.0)
+
+    def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
+        """Returns `Capacity.newest_s`. Every second probe of an endpoint, or while sifting, is the newest job."""
+        tenancy = self.destination.tenancy
+        if probe and tenancy is not None and tenancy.probing:
+            return math.inf if tenancy.failures % 2 else 0.0
+        if not self.flow.sifts:
+            self._newest_s = -math.inf
+        elif probe:
+            return math.inf if self.flow.probes % 2 else 0.0
+        elif (since_s := now_s - self._newest_s) >= _NEWEST_EVERY_S:
+            self._newest_s = now_s
+            return since_s
+        return 0.0
+
+    def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
+        """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
+        prefetch = self._prefetch(now_s)
+        jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
+        return Capacity(jobs, max(usual.retries, min(jobs, self._retry_room(now_s, prefetch))))
+
+    def room(self, now_s: float) -> int:
+        """How many more jobs may wait or start; negative if too many were claimed."""
+        return self.flow.free(now_s) + self._prefetch(now_s) - self._queued(now_s)
+
+    def has_room_for_retries(self, now_s: float) -> bool:
+        """Whether a retry may be claimed."""
+        return self.room(now_s) > 0 and self._retry_room(now_s, self._prefetch(now_s)) > 0
+
+    def _retry_room(self, now_s: float, prefetch: int) -> int:
+        """How many more retries may wait or start, if `prefetch` jobs are claimed beyond the free slots."""
+        return self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
+
+    def wants_claim(self, now_s: float) -> bool:
+        """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""
+        return self.room(now_s) > self._prefetch(now_s) // 2
+
+    def expect(self, *, backlog: bool, retry_backlog: bool) -> None:
+        """Records whether any database has more due jobs, and lets `ask_for_claim` ask again."""
+        self.backlog, self.retry_backlog, self._claim_asked = backlog, retry_backlog, False
+
+    def has_spare_slot(self, now_s: float) -> bool:
+        """Whether a slot is free that no waiting job can take."""
+        return self.flow.free(now_s) > self._queued(now_s)
+
+    def _queued(self, now_s: float) -> int:
+        """How many waiting jobs compete for the free slots; retries that may not start yet do not."""
+        queued = len(self.waiting) + len(self.undecided)
+        if not self.waiting_retries:
+            return queued
+        return queued - max(0, self.waiting_retries - self.flow.free_for_retries(now_s))
+
+    def ask_for_claim(self, now_s: float) -> bool:
+        """Whether to claim again: more jobs are due, and half of those claimed ahead have started.
+
+        It asks only once between two calls of `capacity`.
+        """
+        if self._claim_asked or not (self.backlog or self.retry_backlog):
+            return False
+        waiting = self._queued(now_s) if self.backlog else len(self.waiting)
+        self._claim_asked = waiting <= self._prefetch(now_s) // 2
+        return self._claim_asked
+
+    def _prefetch(self, now_s: float) -> int:
+        """How many jobs to claim beyond the free slots."""
+        each = self.destination
+        limited = (each.rate_per_s, each.rate_per_s_total, each.max_in_flight_total) != (None, None, None)
+        if limited or self.flow.state(now_s) != "closed":
+            return 0
+        ahead_s = _PACED_AHEAD_S if self.flow.is_paced else _AHEAD_S
+        return min(_MOST_AHEAD * each.max_in_flight, math.ceil(self._rate_per_s(now_s) * ahead_s))
+
+    def _rate_per_s(self, now_s: float) -> float:
+        """Returns how many jobs finish per second, as a moving average.
+
+        The current period counts for half, once it is longer than `_AHEAD_S`.
+        """
+        period_s = now_s - self._counted_since_s
+        return (self._finished_per_s + self._finished / period_s) / 2 if period_s > _AHEAD_S else self._finished_per_s
+
+    def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
+        """Frees the slot of a finished attempt, and returns what to write about it."""
+        settlement, took_s = result.settlement, result.settlement.duration_s or 0.0
+        self.flow.finish(
+            result.signal, now_s, rng, result.retry_after_s, retry=job.is_retry, extra=job.extra, took_s=took_s
+        )
+        self._finished += 1
+        if now_s - self._counted_since_s > _AHEAD_S:
+            self._finished_per_s = self._rate_per_s(now_s)
+            self._finished, self._counted_since_s = 0, now_s
+        if settlement.failure is not None:
+            self._last_failure[job.database] = now_s, settlement.failure
+        elif settlement.status == "done":
+            self._delivered_s[job.database] = now_s
+        if (tenancy := self.destination.tenancy) is not None:
+            return self._for_endpoint(settlement, tenancy, now_s)  # its outage is nothing for the operator's log
+        if result.signal != "success" or self._log.awaits_success:
+            self._log.record(self.flow, job.database, result, now_s)
+        return settlement
+
+    def _for_endpoint(self, settlement: Settlement, tenancy: Tenancy, now_s: float) -> Settlement:
+        """Adds what flow control knows to the `health` that an attempt writes to its endpoint's row."""
+        if (health := settlement.health) is None:
+            return settlement
+        if health.version != tenancy.version and not tenancy.sifts:
+            # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
+            self.flow.end_wait(now_s)
+        sifts, learned = self.flow.sifts, self.flow.learned(now_s)
+        if sifts and settlement.job.extra:
+            return replace(settlement, health=None)  # it would postpone the next probe
+        if sifts or learned:
+            return replace(settlement, health=replace(health, erred=health.erred or sifts, learned=learned))
+        return settlement
+
+    def slots(self) -> Slots:
+        """The used slots, the limit and the flow control's state."""
+        flow, now_s = self.flow, time.monotonic()
+        return Slots(self.destination.name, flow.in_flight, self._slots, flow.state(now_s), flow.learned(now_s))
+
+    def outcome(self, since_s: float, database: str = "") -> tuple[Destination, str | None] | None:
+        """The outcome of a database's attempts since then, as `Fleet.report` expects it; None if none has ended."""
+        if self._delivered_s.get(database, -math.inf) > since_s:
+            return self.destination, None
+        if (last := self._last_failure.get(database)) is not None and last[0] > since_s:
+            return self.destination, last[1].detail
+        return None
+
+    def abnormal(self, now_s: float, now_epoch_s: float, database: str = "") -> dict[str, object]:
+        """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
+
+        Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
+        """
+        found, each = self._flow_state(now_s, now_epoch_s), self.destination
+        if self.backlog and (each.max_in_flight_total or each.rate_per_s_total or "learned" in found):
+            found["limited"] = True
+        if limit := self._limit(now_s):
+            found["limit"] = limit
+        # A key of its own, since the commands of earlier releases fail on a `limit` that they do not know.
+        if short_of := self._short_of(now_s):
+            found["short_of"] = short_of
+            if self.account.fails:
+                found["limited"] = True  # more replicas would not deliver its jobs either
+        if (last := self._last_failure.get(database)) is not None and now_s - last[0] < _RECENT_S:
+            failed_s, failure = last
+            found["error"] = {
+                "at": now_epoch_s - (now_s - failed_s),
+                "class": failure.error_class,
+                "detail": failure.detail,
+                "trace_id": failure.trace_id,
+            }
+        return found
+
+    def _flow_state(self, now_s: float, now_epoch_s: float) -> dict[str, object]:
+        flow, found = self.flow, dict[str, object]()
+        if (state := flow.state(now_s)) != "closed":
+            found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
+        elif flow.failures:
+            found["failures"] = flow.failures
+        if state == "held":
+            found["since"] = now_epoch_s - (now_s - flow.since_s)
+        if flow.sifts:
+            found["sifts"] = True
+        if learned := flow.learned(now_s):
+            found["learned"] = asdict(learned)
+        return found
+
+    def _short_of(self, now_s: float) -> Limit | None:
+        """Returns the replica's own shortage that keeps jobs from starting: "resources", "connections" or None."""
+        if self.flow.is_short(now_s - SHORTAGE_S):  # also between the end of one shortage and the next try
+            return "resources"
+        return "connections" if self.account.waits or (self.short_of_slots and self.backlog) else None
+
+    def _limit(self, now_s: float) -> Limit | None:
+        """Returns the limit for which due jobs wait, if it is not `max_in_flight`."""
+        has_rate = self.destination.rate_per_s is not None or self.destination.rate_per_s_total is not None
+        if self.backlog and has_rate and self.flow.lacks_tokens(now_s):
+            return "rate"
+        total = self.destination.max_in_flight_total
+        return "total" if self.backlog and total is not None and self.flow.in_flight >= total else self.limit
+
+
+def apply_resumes(queues: Mapping[str, DestinationQueue], ages_s: Mapping[str, float], asked_s: float) -> set[str]:
+    """Ends each wait that began before an operator resumed its destination. Returns the names of those destinations.
+
+    `ages_s` says how long ago each destination was resumed, as read by a statement that was sent at `asked_s`.
+    """
+    now_s = time.monotonic()
+    return {
+        name for name, age_s in ages_s.items() if name in queues and queues[name].flow.resume(asked_s - age_s, now_s)
+    }

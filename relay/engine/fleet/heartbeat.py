@@ -1,0 +1,168 @@
+"""Tells the other replicas that this one is alive and what is wrong with its destinations, and reads their reports."""
+
+import logging
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+from relay.database.clock import Clock
+from relay.engine.dispatch.queue import DestinationQueue, apply_resumes
+from relay.engine.fleet.store import Fleet
+from relay.engine.flow.fleet_rate_limit import BEAT_S, Share, Shares
+from relay.model.endpoints import ALL_ENDPOINTS, ProxyFault
+from relay.model.fleet import Peer
+from relay.model.loop import LoopName
+from relay.model.notification import CommitTime
+from relay.rules.diagnosis.replica_findings import OWN_KEY
+from relay.slices import slices
+from relay.telemetry import event
+
+# Bounds the size of the row when thousands of destinations fail. Of further ones, it says only what they are short of.
+_MOST_PUBLISHED = 500
+_MOST_BRIEF = 10_000
+_BRIEF = {"short_of", "limited"}
+# Two replicas convert the end of a Retry-After slightly differently. Without this tolerance, each would take the
+# other's value for a later one, and they would prolong the wait in turn.
+_TOLERANCE_S = 1.0
+
+
+class Beat:
+    """The loop "beat": it updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
+
+    `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
+    changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `database` is its
+    name, if there are several. `proxy_fault` returns why the proxy of the endpoints does not work, and `own_findings`
+    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`. While
+    `times_commit`, `on_measured` gets the monotonic time and how long the beat's commit took.
+    """
+
+    def __init__(
+        self,
+        fleet: Fleet,
+        *,
+        queues: Callable[[], Mapping[str, DestinationQueue]],
+        on_change: Callable[[str], None],
+        wake: Callable[[LoopName], None],
+        idle: Callable[[], bool],
+        clock: Clock,
+        database: str = "",
+        proxy_fault: Callable[[], ProxyFault | None] = lambda: None,
+        own_findings: Callable[[], Sequence[object]] = tuple,
+        fingerprint_after_s: float = 0.0,
+        times_commit: Callable[[], bool] = bool,
+        on_measured: Callable[[float, CommitTime], None] = lambda _now_s, _commit: None,
+    ) -> None:
+        self._fleet = fleet
+        self._shares = Shares(fleet.name)
+        self._queues = queues
+        self._on_change = on_change
+        self._wake = wake
+        self._idle = idle
+        self._clock = clock
+        self._database = database
+        self._proxy_fault = proxy_fault
+        self._own_findings = own_findings
+        self._times_commit = times_commit
+        self._on_measured = on_measured
+        self._fingerprints_failed = False
+        self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
+
+    async def step(self) -> float:
+        """Sends one beat; returns the seconds until the next one."""
+        state = await self._state()
+        if fault := self._proxy_fault():
+            state[ALL_ENDPOINTS] = {"proxy": f"{fault.why}; {fault.remedy}"}
+        if findings := self._own_findings():
+            state[OWN_KEY] = {"findings": findings}
+        sent_s = time.monotonic()
+        self._share(self._shares.before_beat(sent_s))
+        peers = await self._fleet.beat(state, idle=self._idle(), timed=self._times_commit())
+        if self._fleet.commit is not None:
+            self._on_measured(time.monotonic(), self._fleet.commit)
+        changed = self._share(self._shares.after_beat(sent_s, peers))
+        changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
+        for name in changed:
+            self._on_change(name)
+        for loop in self._fleet.due:
+            self._wake(loop)
+        await self.report()
+        if sent_s >= self._fingerprint_from_s:
+            await self._fingerprint()
+        return BEAT_S
+
+    async def report(self) -> None:
+        """Records which destinations have failed or delivered since the last report."""
+        began_s, reported = time.monotonic(), self._fleet.reported
+        outcomes = [
+            found
+            async for some in slices(self._queues().values())
+            for each in some
+            if (found := each.outcome(reported.until_s, self._database))
+        ]
+        for name, why in await self._fleet.report(outcomes):
+            event(logging.WARNING, "destination_paused", destination=name, why=why)
+        reported.until_s = began_s
+
+    async def leave_breakers(self) -> None:
+        """Stores breakers, failures, narrowed windows and Retry-After waits for later runs, after the last beat."""
+        left = {name: each for name, each in (await self._state()).items() if "breaker" in each or "failures" in each}
+        for name, queue in self._queues().items():
+            if window := queue.flow.narrowed:
+                left.setdefault(name, {})["window"] = window
+        if left:
+            await self._fleet.leave_state(left)
+
+    async def _fingerprint(self) -> None:
+        """Computes missing fingerprints. If that fails, this replica still delivers, but is compared with no other."""
+        try:
+            await self._fleet.fingerprint(self._clock.epoch_s())
+        except ValueError as error:
+            if not self._fingerprints_failed:
+                event(logging.WARNING, "fingerprints_failed", why=str(error))
+            self._fingerprints_failed = True
+
+    async def _state(self) -> dict[str, dict[str, object]]:
+        """What is not normal, by destination. The waits that others have to respect come first."""
+        abnormal: list[tuple[str, dict[str, object]]] = []
+        async for some in slices(self._queues().values()):
+            now_s, now_epoch_s = time.monotonic(), self._clock.epoch_s()
+            abnormal += [
+                (each.destination.name, found)
+                for each in some
+                if (found := each.abnormal(now_s, now_epoch_s, self._database))
+            ]
+        abnormal.sort(key=lambda each: ("held", "open", "half_open", None).index(each[1].get("breaker")))
+        brief = [
+            (name, {key: value for key, value in state.items() if key in _BRIEF})
+            for name, state in abnormal[_MOST_PUBLISHED:]
+            if "short_of" in state
+        ]
+        return dict([*abnormal[:_MOST_PUBLISHED], *brief[:_MOST_BRIEF]])
+
+    def _share(self, shares: Mapping[str, Share]) -> set[str]:
+        """Applies this replica's shares of rate limits; returns the destinations where it begins or ceases to send."""
+        now_s, queues = time.monotonic(), self._queues()
+        limited = [name for name in shares if name in queues and queues[name].destination.rate_per_s_total is not None]
+        changed = set()
+        for name in limited:
+            flow = queues[name].flow
+            gave_up = flow.gives_up(now_s)
+            flow.share(shares[name], now_s)
+            if flow.gives_up(now_s) != gave_up:
+                changed.add(name)
+        return changed
+
+    def _hold(self, peers: Sequence[Peer]) -> set[str]:
+        """Respects what receivers have requested from other replicas by Retry-After; returns the held destinations."""
+        now_s, now_epoch_s, queues = time.monotonic(), self._clock.epoch_s(), self._queues()
+        held = set()
+        for peer in peers:
+            for name, until_epoch_s in peer.held.items():
+                wait_s, age_s = until_epoch_s - now_epoch_s, now_epoch_s - peer.held_since.get(name, math.inf)
+                if name not in queues:
+                    continue
+                flow = queues[name].flow
+                if wait_s > (0.0 if flow.sifts else flow.wait_s(now_s)) + _TOLERANCE_S:
+                    flow.hold(now_s, wait_s, since_s=now_s - age_s)
+                    held.add(name)
+        return held

@@ -1,0 +1,166 @@
+"""The table of live replicas: what this replica writes to it, and what it learns of the others."""
+
+import time
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from relay import __version__
+from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
+from relay.database.wake import wake
+from relay.engine.fleet.fingerprints import Fingerprints
+from relay.engine.settle.store import as_jsonb
+from relay.model.destination import Destination
+from relay.model.fleet import Peer, Reported
+from relay.model.loop import LoopName
+from relay.model.notification import CommitTime
+from relay.model.served import ServedDestinations
+
+_TIMED_COMMIT: Sequence[tuple[str, Parameters]] = (("commit_clock", {}), ("commit_and_chain", {}), ("commit_clock", {}))
+
+
+class _BeatRow(NamedTuple):
+    """One live replica, as a heartbeat reads it; beat.sql explains the fields."""
+
+    name: str
+    knows: bool
+    rate_totals: Mapping[str, float]
+    held: Mapping[str, float] | None
+    held_since: Mapping[str, float] | None
+    to_compare: Sequence[str]
+    unpaused: Sequence[str]
+    resumed: Mapping[str, float] | None
+    idle: int | None
+    routing_failed: bool
+    expiring: bool
+    replaying: bool
+
+    @property
+    def due(self) -> list[LoopName]:
+        """The maintenance loops that have work."""
+        found = {LoopName.ROUTE: self.routing_failed, LoopName.EXPIRE: self.expiring, LoopName.REPLAY: self.replaying}
+        return [name for name, has_work in found.items() if has_work]
+
+
+class Fleet:
+    """The table outbox.replica, in which the replica `name` has its row."""
+
+    def __init__(
+        self, database: Database, destinations: ServedDestinations, *, name: str, reported: Reported | None = None
+    ) -> None:
+        self.reported = reported or Reported()
+        #: Unique to this process.
+        self.name = name
+        self._database = database
+        self._started_s = time.monotonic()
+        #: How many seconds before the last beat an operator ended all waits for a destination.
+        self.resumed: Mapping[str, float] = {}
+        #: The maintenance loops for which the last beat has found work.
+        self.due: list[LoopName] = []
+        #: How long the commit of the last beat took; None if it was not timed, or wrote nothing.
+        self.commit: CommitTime | None = None
+        self._fingerprints = Fingerprints()
+        # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
+        self._stored: object = None
+        # As of the last beat.
+        self._to_compare: Sequence[str] = ()
+        self._alone = True
+        self._publish(list(destinations.values()))
+        destinations.watch(lambda _names: self._publish(list(destinations.values())))
+
+    def _publish(self, destinations: Sequence[Destination]) -> None:
+        """Publishes these destinations with the next beat."""
+        rate_totals = {each.name: each.rate_per_s_total for each in destinations if each.rate_per_s_total is not None}
+        self._published = {
+            "destinations": sorted(each.name for each in destinations),
+            "rate_totals": as_jsonb(rate_totals),
+        }
+        self._fingerprints.configure(destinations)
+        self._joined = False
+
+    async def beat(self, state: Mapping[str, object], *, idle: bool, timed: bool = False) -> list[Peer]:
+        """Says that this replica is alive, and returns all live replicas, itself included.
+
+        `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. If it is
+        `timed`, it sets `commit`.
+        """
+        found = await self._beat(state, idle=idle, timed=timed) if self._joined else []
+        if not found:
+            await self._join()
+            found = await self._beat(state, idle=idle, timed=timed)
+        own = next((row for row in found if row.name == self.name), None)
+        self._to_compare = own.to_compare if own else ()
+        self.resumed = (own.resumed or {}) if own else {}
+        self.due = own.due if own else []
+        self._alone = len(found) < 2
+        await wake(self._database, own.unpaused if own else ())
+        return [Peer(row.name, row.knows, row.rate_totals, row.held or {}, row.held_since or {}) for row in found]
+
+    async def fingerprint(self, now_epoch_s: float) -> None:
+        """Computes the fingerprints that the last beat showed to be missing; the next beat publishes them.
+
+        Raises ValueError if OpenSSL refuses scrypt, as it does in FIPS mode.
+        """
+        await self._fingerprints.update(self._to_compare, now_epoch_s, alone=self._alone)
+
+    async def report(self, outcomes: Sequence[tuple[Destination, str | None]]) -> list[tuple[str, str]]:
+        """Records which destinations fail, and pauses those that have failed for their `pause_after_s`.
+
+        `outcomes` pairs each destination with the error of its last attempt, or with None if a job was delivered since
+        the last report. Returns the destinations that were paused, each with the reason.
+        """
+        # Without the missed deliveries, the next failure would look like part of a long outage.
+        delivered = [(destination, None) for destination in self.reported.missed]
+        latest = {destination.name: (destination, error) for destination, error in (*outcomes, *delivered)}
+        outcomes = list(latest.values())
+        parameters = {
+            "names": [destination.name for destination, _ in outcomes],
+            "errors": [error for _, error in outcomes],
+            "failing_after_s": [destination.failing_after_s for destination, _ in outcomes],
+            "pause_after_s": [destination.pause_after_s for destination, _ in outcomes],
+        }
+        [found] = await self._database.transact(("health", parameters)) if outcomes else [[]]
+        overdue = [(name, why) for name, why in found if why is not None]
+        missed = {name for name, why in found if why is None}
+        self.reported.missed = [destination for destination, _ in outcomes if destination.name in missed]
+        pauses = [("pause", {"name": name, "why": why, "actor": self.name}) for name, why in overdue]
+        paused = await self._database.transact(*pauses) if pauses else []
+        return [each for each, found in zip(overdue, paused, strict=True) if found]
+
+    async def leave(self, *, idle: bool) -> None:
+        """Deletes the row, since this replica starts no more jobs. If it was `idle` and the last, lowers the flag."""
+        await self._database.transact(("leave", {"name": self.name}))
+        if idle:
+            await self._database.transact(("leave_idle", {}))
+
+    async def leave_state(self, state: Mapping[str, object]) -> None:
+        """Leaves the `state` of these destinations behind for later runs, after `leave`."""
+        parameters = {"name": self.name, "version": __version__, "state": as_jsonb(state)}
+        await self._database.transact(("leave_state", parameters))
+
+    async def _beat(self, state: Mapping[str, object], *, idle: bool, timed: bool) -> list[_BeatRow]:
+        of_each = self._fingerprints.of_each
+        parameters = {
+            "name": self.name,
+            "state": as_jsonb(state),
+            "idle": idle,
+            "fingerprint": self._fingerprints.of_all,
+            # The fingerprints of thousands of destinations are too large to be written with every beat.
+            "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
+        }
+        found, *clocks = await self._database.transact(("beat", parameters), *(_TIMED_COMMIT if timed else ()))
+        self.commit = None
+        if found and clocks:
+            [before], _, [after] = clocks
+            self.commit = CommitTime(after.server, after.clock_s - before.clock_s)
+        self._stored = of_each
+        return [row.into(_BeatRow) for row in found]
+
+    async def _join(self) -> None:
+        published = self._published
+        process = {"name": self.name, "version": __version__, "running_s": time.monotonic() - self._started_s}
+        self._stored = None
+        [[(salt,)]] = await self._database.transact(("join", {**process, **published}))
+        self._fingerprints.use_salt(salt)
+        # The destinations may have been replaced meanwhile.
+        self._joined = published is self._published

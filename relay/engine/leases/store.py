@@ -1,0 +1,54 @@
+"""Advances lanes that no claim or settle will: stranded ones, and those behind a dead job that may be skipped."""
+
+from collections.abc import Sequence
+
+from relay.database.bisect import bisect
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.wake import wake
+from relay.engine.settle import lanes
+from relay.engine.settle import store as rows
+
+
+async def repair_stranded(
+    database: Database, after: lanes.Lane, *, limit: int, endpoints: bool = False
+) -> tuple[list[lanes.Lane], lanes.Lane]:
+    """Checks up to `limit` lanes after the lane `after`, and unblocks those that are stranded.
+
+    These are either those of configured destinations, or those of `endpoints`.
+    Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
+    """
+    destination, entity_key = after
+    parameters = {"after_destination": destination, "after_entity_key": entity_key, "limit": limit}
+    [found] = await database.transact(("stranded", {**parameters, "endpoints": endpoints}))
+    repaired = await unblock_stranded(database, [(row.destination, row.entity_key) for row in found if row.stranded])
+    return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
+
+
+async def unblock_stranded(database: Database, stranded: Sequence[lanes.Lane]) -> list[lanes.Lane]:
+    """Unblocks those of these lanes that are still stranded, and returns them."""
+
+    async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
+        async with database.transaction(patient=patient) as transaction:
+            unblocked = await lanes.unblock(transaction, some)
+        await wake(database, (destination for destination, _ in unblocked))
+        return sorted(unblocked)
+
+    return await bisect(stranded, unblock)
+
+
+async def unblock_lanes(database: Database, destinations: Sequence[str], *, limit: int) -> int:
+    """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
+
+    Handles at most `limit` dead jobs, and returns their number. Locked lanes are left for a later call.
+    """
+    parameters = {"destinations": list(destinations), "limit": limit}
+    [blocking] = await database.transact(("blocking_dead", parameters))
+
+    async def unblock(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
+        # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
+        touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
+        async with lanes.locked(database, touched, patient=patient) as transaction:
+            return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
+
+    return len(await bisect([row.into(rows.DeadJob) for row in blocking], unblock))

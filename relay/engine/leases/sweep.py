@@ -1,0 +1,184 @@
+"""Reclaims expired leases and unblocks lanes. Any replica may do it for all of them."""
+
+import logging
+import random
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
+
+from relay.config.sections import RetentionSection
+from relay.endpoints.store import FIRST
+from relay.engine.claim.store import Store
+from relay.engine.leases import events
+from relay.engine.leases import store as repair
+from relay.engine.vacuum import unfinished_jobs
+from relay.model.claim import Reclaimed
+from relay.model.delivery import Token
+from relay.model.destination import Destination
+from relay.model.endpoints import PREFIX
+from relay.model.marks import Listing
+from relay.rules.cooldown import Cooldown
+from relay.telemetry import event
+
+# For how long a lease must have been expired before its job is reclaimed. A settler that met a locked row tries again
+# every 0.5 s, so it can write the outcome first.
+_EXPIRED_FOR_S = 2.0
+# How much longer after an outage of the database: loops then try again up to 7.5 s apart.
+_AFTER_OUTAGE_S = 8.0
+_RECLAIMED_AT_ONCE = 200
+# For one destination. Found leases are kept in memory until their jobs are reclaimed.
+_FOUND_AT_ONCE = 1000
+_LANES_AT_ONCE = 1000
+# While a mark has only the oldest jobs, the index of running jobs is read too, with pauses so many times as long.
+_FULL_PASS_FACTOR = 20
+
+
+class Sweeper:
+    """Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time.
+
+    It reads `destinations` and `retention` in each step, since a reload may change them. While vacuum is held back,
+    `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
+    It may leave out those that are younger than the given seconds.
+
+    `endpoints` has the settings of all endpoints, if there are any.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        destinations: Mapping[str, Destination],
+        retention: Callable[[], RetentionSection],
+        *,
+        from_mark: Callable[[float], Awaitable[Listing | None]],
+        wake: Callable[[str], None],
+        on_reclaimed: Callable[[Sequence[Reclaimed]], None],
+        rng: random.Random,
+        endpoints: Destination | None = None,
+    ) -> None:
+        self._endpoints = [] if endpoints is None else [replace(endpoints, name=PREFIX)]
+        self._store = store
+        self._database = store.database
+        self._destinations = destinations
+        self._retention = retention
+        self._from_mark = from_mark
+        self._wake = wake
+        self._on_reclaimed = on_reclaimed
+        self._rng = rng
+        #: Stranded lanes found and repaired, since the start.
+        self.repaired = 0
+        self._repaired_up_to = ("", "")
+        self._endpoints_up_to = ("", "")
+        self._reported_up_to = ("", 0)
+        # Expired leases as of the last step, and when each was first found.
+        self._expired_s: dict[Token, float] = {}
+        # Whether the last step could not read the leases.
+        self._failed = False
+        self._cooldown = Cooldown()
+        self._next_pass_s = 0.0
+
+    async def reclaim(self) -> float:
+        """Reclaims jobs whose lease was expired, and their row not locked, in two steps at least 2 s apart.
+
+        While another session locks the row, the job's replica can neither renew the lease nor write an outcome. Once
+        the row is unlocked, the outcome should be written before the job is reclaimed and sent again. The same applies
+        to an outage of the database, after which replicas need more time for that.
+        """
+        began_s = found_s = time.monotonic()
+        if self._failed:
+            self._expired_s, found_s = {}, began_s + _AFTER_OUTAGE_S
+        self._failed = True
+        expired, rest_s = await self._expired_leases()
+        self._failed = False
+        rest_s = max(rest_s, self._cooldown.after(time.monotonic() - began_s))
+        self._expired_s = {token: self._expired_s.get(token, found_s) for token in expired}
+        due = [token for token, since_s in self._expired_s.items() if began_s - since_s >= _EXPIRED_FOR_S]
+        reclaimed = 0
+        for start in range(0, len(due), _RECLAIMED_AT_ONCE):
+            jobs = await self._store.reclaim(self._all(), due[start : start + _RECLAIMED_AT_ONCE])
+            self._report(jobs)
+            reclaimed += len(jobs)
+        if reclaimed >= _FOUND_AT_ONCE:
+            return 0.0
+        pause_s = self._jittered(max(self._retention().sweep_s, rest_s))
+        return pause_s if len(due) == len(expired) else min(pause_s, _EXPIRED_FOR_S)
+
+    async def repair_stranded(self) -> float:
+        """Advances stranded lanes, and lanes blocked by a dead job whose destination now has the policy `skip`.
+
+        Also reports dead jobs that hold back others.
+        """
+        stranded, self._repaired_up_to = await self._repair()
+        self._report_repaired(stranded)
+        skipping = [each.name for each in self._served() if each.on_dead == "skip"]
+        batch = self._retention().batch
+        unblocked = await repair.unblock_lanes(self._database, skipping, limit=batch) if skipping else 0
+        if unblocked:
+            event(logging.INFO, "standing_lanes_released", lanes=unblocked)
+        self._reported_up_to = await events.report_blocked(
+            self._database, self._served(), self._reported_up_to, limit=_LANES_AT_ONCE
+        )
+        more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
+        return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
+
+    async def repair_endpoints(self) -> float:
+        """Advances stranded lanes of endpoints. It never hurries, since endpoints in an outage may have millions."""
+        after, began_s = (self._endpoints_up_to if self._endpoints_up_to[0] else (FIRST, "")), time.monotonic()
+        stranded, self._endpoints_up_to = await repair.repair_stranded(
+            self._database, after, limit=_LANES_AT_ONCE, endpoints=True
+        )
+        self._report_repaired(stranded)
+        return self._jittered(max(6 * self._retention().sweep_s, _FULL_PASS_FACTOR * (time.monotonic() - began_s)))
+
+    def _report_repaired(self, stranded: Sequence[tuple[str, str]]) -> None:
+        self.repaired += len(stranded)
+        for destination, entity_key in stranded:
+            # An error, since claims and settles strand no lane: each event shows a bug.
+            event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
+            self._wake(destination)
+
+    async def _expired_leases(self) -> tuple[list[Token], float]:
+        # A job that is younger than a lease cannot have an expired one.
+        if (listing := await self._from_mark(self._store.lease_s)) is None:
+            return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
+        # No listing has the jobs of endpoints.
+        if (self._endpoints or not listing.complete) and time.monotonic() >= self._next_pass_s:
+            return await self._full_pass()
+        # A full pass may have found leases that the listing does not have. They need their second look too.
+        ids = {id_ for id_, _, _ in self._expired_s}
+        ids.update(unfinished_jobs.expired(listing.jobs, self._destinations, limit=_FOUND_AT_ONCE))
+        return await self._store.still_expired(sorted(ids)), 0.0
+
+    async def _full_pass(self) -> tuple[list[Token], float]:
+        began_s = time.monotonic()
+        try:
+            return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
+        finally:
+            self._next_pass_s = time.monotonic() + _FULL_PASS_FACTOR * (time.monotonic() - began_s)
+
+    async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
+        if (listing := await self._from_mark(0.0)) is None:
+            return await repair.repair_stranded(self._database, self._repaired_up_to, limit=_LANES_AT_ONCE)
+        stranded = unfinished_jobs.stranded(listing.jobs)[:_LANES_AT_ONCE]
+        return await repair.unblock_stranded(self._database, stranded), ("", "")
+
+    def _served(self) -> list[Destination]:
+        return list(self._destinations.values())
+
+    def _all(self) -> list[Destination]:
+        return [*self._served(), *self._endpoints]
+
+    def _report(self, reclaimed: Sequence[Reclaimed]) -> None:
+        self._on_reclaimed(reclaimed)
+        for job in reclaimed:
+            event(
+                logging.WARNING,
+                "job_reclaimed",
+                job=job.id,
+                destination=job.destination,
+                status=job.status,
+                locked_by=job.locked_by,
+            )
+            self._wake(job.destination)
+
+    def _jittered(self, pause_s: float) -> float:
+        return pause_s * self._rng.uniform(0.8, 1.2)

@@ -1,0 +1,1 @@
+"""Settle: writes the outcomes of attempts in batches, and advances the jobs' lanes."""

@@ -1,0 +1,79 @@
+"""Locks and unblocks lanes for every transaction that changes a job in a lane, other than claims and settles."""
+
+import contextlib
+from collections.abc import AsyncIterator, Collection
+
+from relay.database.connection.faults import CONFLICTS, UNAVAILABLE
+from relay.database.connection.pool import Database, Transaction
+from relay.database.wake import wake
+from relay.engine.settle import store as rows
+from relay.errors import LaneContentionError
+
+#: (destination, entity key)
+Lane = tuple[str, str]
+
+_TRIES = 10
+
+
+@contextlib.asynccontextmanager
+async def locked(database: Database, lanes: Collection[Lane], *, patient: bool = True) -> AsyncIterator[Transaction]:
+    """Opens a transaction that may change any job of these lanes, holder or not.
+
+    It locks every lane first and unblocks the next job of each at its end. Raises LaneContentionError.
+
+    After the commit, a second transaction locks and unblocks the lanes once more and changes nothing else. It covers a
+    job with a lower id that is committed after the first transaction has locked the lane. Nobody has locked that job's
+    row, so a claim can start it. While it runs, the first transaction finds nothing to unblock. Its settle may still
+    see the lane as it was before the first commit, and then unblocks nothing either. The second transaction waits for
+    that settle and sees its result. The sweep repairs the lane if the process dies between the two transactions, or if
+    another session keeps the lane's next job locked.
+    """
+    async with _locked(database, lanes, patient=patient) as transaction:
+        yield transaction
+    if lanes:
+        # The change is committed, so the caller must not see a failure of the second transaction. That transaction
+        # is always patient, because it may wait for a settle that itself waits up to 0.5 s for a row lock.
+        with contextlib.suppress(*CONFLICTS, *UNAVAILABLE, LaneContentionError):
+            async with _locked(database, lanes, patient=True):
+                pass
+
+
+@contextlib.asynccontextmanager
+async def _locked(database: Database, lanes: Collection[Lane], *, patient: bool) -> AsyncIterator[Transaction]:
+    async with database.transaction(patient=patient) as transaction:
+        await _lock(transaction, lanes)
+        yield transaction
+        unblocked = await unblock(transaction, lanes)
+    await wake(database, (destination for destination, _ in unblocked))
+
+
+async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:
+    """Locks every lane until the transaction ends, by locking the row of its holder.
+
+    Locking only the changed job is not enough: a settle and this transaction could each see the other's job unfinished,
+    and neither would unblock the next one.
+    """
+    if not lanes:
+        return
+    parameters = rows.lane_parameters(dict.fromkeys(lanes, False))
+    held: dict[Lane, int] = {}
+    for _ in range(_TRIES):
+        found = await transaction.fetch("lock_lanes", parameters)
+        # Another job may become the holder while this waits for the lock. Two results in a row must agree.
+        if all(is_locked and held.get((name, key)) == holder for name, key, holder, is_locked in found):
+            return
+        held = {(name, key): holder for name, key, holder, is_locked in found if is_locked}
+    raise LaneContentionError("the lanes of these jobs changed faster than they could be locked; try again")
+
+
+async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane]:
+    """Makes the next job of each lane due if it is blocked. Returns the lanes where it was.
+
+    Call it after the statement that changed the holders, in the same transaction; see settle_lanes.sql. After the
+    commit, wake the replicas for the lanes that it returns.
+    """
+    if not lanes:
+        return set()
+    parameters = rows.lane_parameters(dict.fromkeys(lanes, False))
+    due = await transaction.fetch("settle_lanes", {**parameters, "locked_by": "", "lease_s": 0.0})
+    return {(row.destination, row.entity_key) for row in due}

@@ -1,0 +1,80 @@
+"""The statements that continue from a mark while vacuum is held back; `relay.engine.vacuum.positions` says from where."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import fields
+from typing import Any
+
+from relay.database.connection.pool import Database, Transaction
+from relay.engine.settle.store import as_jsonb
+from relay.engine.vacuum.positions import start
+from relay.model.claim import Cursor, FirstDue
+from relay.model.delivery import LARGEST_ID
+from relay.model.marks import FirstPending, Listing, Look, Mark, Unfinished
+from relay.text.times import EARLIEST
+
+#: A mark has the ids of at most so many unfinished jobs.
+MOST_UNFINISHED = 20_000
+
+
+def stored(mark: Mark | None) -> object:
+    """Returns the parameter for the column `mark` of outbox.sample."""
+    return mark and as_jsonb({field.name: getattr(mark, field.name) for field in fields(Mark)})
+
+
+def loaded(column: Mapping[str, Any] | None) -> Mark | None:
+    """Returns the mark in that column. Keys that a later version may add are ignored."""
+    return Mark(**{field.name: column[field.name] for field in fields(Mark)}) if column else None
+
+
+async def look(transaction: Transaction) -> Look:
+    """Returns the era and the open transactions. Jobs must be read by a later statement, with a newer snapshot."""
+    [now] = await transaction.fetch("era", {})
+    return Look(now.at_s, now.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})})
+
+
+async def first_pending(
+    transaction: Transaction, served: Sequence[str], since_s: float | None, earlier: Sequence[FirstDue]
+) -> list[FirstPending]:
+    """Returns the first pending row of each range, from `since_s` on or from the range's row in `earlier` on."""
+    parameters = {
+        "served": list(served),
+        "since_s": since_s,
+        "destinations": [each.destination for each in earlier],
+        "priorities": [each.priority for each in earlier],
+        "retries": [each.retries for each in earlier],
+        # EARLIEST also stands for every earlier time.
+        "after_run_at": [None if each.before.run_at == EARLIEST else each.before.run_at for each in earlier],
+        "after_id": [each.before.id for each in earlier],
+    }
+    found: dict[tuple[str, int, bool], FirstPending] = {}
+    for row in sorted(await transaction.fetch("first_pending", parameters), key=lambda row: (row.due_in_s, row.id)):
+        key = row.destination, row.priority, row.retries
+        found.setdefault(key, FirstPending(FirstDue(*key, Cursor(row.run_at, row.id - 1)), row.due_in_s, row.paused))
+    return [found[key] for key in sorted(found)]
+
+
+async def unfinished_ids(transaction: Transaction) -> list[int]:
+    """Returns the lowest ids of all unfinished jobs, as many as a mark can have, by a full pass."""
+    return [row.id for row in await transaction.fetch("unfinished_ids", {"limit": MOST_UNFINISHED})]
+
+
+async def unfinished(transaction: Transaction, ids: Sequence[int], after: float) -> Listing:
+    """Returns the unfinished jobs among `ids` and after the id `after`."""
+    found = await transaction.fetch("unfinished", {"ids": list(ids), "after": int(after), "limit": MOST_UNFINISHED + 1})
+    return Listing([Unfinished(*row) for row in found[:MOST_UNFINISHED]], complete=len(found) <= MOST_UNFINISHED)
+
+
+async def unfinished_since(database: Database, mark: Mark | None, *, older_than_s: float = 0.0) -> Listing | None:
+    """Returns the unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes.
+
+    Jobs that were committed in the last `older_than_s` seconds may be missing. A mark that is younger has the ids of
+    all others, which saves reading every job since.
+    """
+    if mark is None or mark.ids is None:
+        return None
+    async with database.transaction() as transaction:
+        now = await look(transaction)
+        if (after := start(mark, now)) is None:
+            return None
+        has_all = now.at_s - mark.at_s < older_than_s and len(mark.ids) < MOST_UNFINISHED
+        return await unfinished(transaction, mark.ids, LARGEST_ID if has_all else after)

@@ -1,0 +1,119 @@
+"""Sends to endpoints through the operator's proxy, and tells its outages from those of the endpoints."""
+
+import math
+import time
+from collections.abc import Callable
+from types import TracebackType
+
+import httpx
+
+from relay.errors import ProxyDownError
+from relay.http.connections.dial import uses_tls
+from relay.http.connections.resolver import Resolver
+from relay.http.endpoints.proxy_check import ProxyWatch, fault_of
+from relay.http.endpoints.proxy_dial import ProxyDialler, Way
+from relay.http.endpoints.sender import EndpointSender
+from relay.http.resources.cpu_wait import Wait
+from relay.http.tls_context import why_unusable
+from relay.model.delivery import ErrorClass, Fault, Result
+from relay.model.destination import Destination, RequestForm
+from relay.model.endpoints import EndpointPolicy, EndpointProxy, ProxyFault
+from relay.rules.connection_budget import MOST
+from relay.rules.requests.method_and_path import PLAIN
+
+# A test begins while a slow connection is still being opened, so that it meets a silence that ends before the timeout.
+_SLOW_S = 1.0
+# For the names of the proxy and of the test URL.
+_OWN_LOOK_UPS = 8
+# The faults that occur before the proxy is asked.
+_BEFORE_PROXY = frozenset({ErrorClass.DNS, ErrorClass.EGRESS})
+
+OnChange = Callable[[ProxyFault | None], None]
+
+
+class ProxiedSender(EndpointSender):
+    """Sends to endpoints through the proxy. `template` has the settings of all endpoints.
+
+    `on_change` gets the fault when an outage of the proxy begins, and None when it ends.
+    """
+
+    def __init__(self, budget: int, proxy: EndpointProxy, template: Destination, on_change: OnChange) -> None:
+        super().__init__(budget)
+        self.watch = ProxyWatch(self.test, self._on_change)
+        self._template = template
+        self._report = on_change
+        self._resolver = Resolver(budget, every_family=True)
+        own = Resolver(_OWN_LOOK_UPS, every_family=True)
+        self._way = Way(proxy, own, min(_SLOW_S, template.connect_timeout_s / 2), self.watch.suspect)
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await super().__aexit__(kind, error, trace)
+        await self.watch.close()
+
+    @property
+    def proxy_fault(self) -> ProxyFault | None:
+        """Why the proxy has failed its last test, if it has."""
+        return self.watch.fault
+
+    async def send(
+        self,
+        destination: Destination,
+        headers: list[tuple[str, str]],
+        body: bytes,
+        expires_s: float = math.inf,
+        wait: Wait | None = None,
+        form: RequestForm = PLAIN,
+    ) -> Result:
+        """Like `Sender.send`, but returns a fault only after the proxy has passed a test; else raises ProxyDownError.
+
+        `wait` counts the time of that test, which the endpoint has not caused.
+        """
+        began_s, wait = time.monotonic(), wait or Wait(destination)
+        try:
+            result = await super().send(destination, headers, body, expires_s, wait, form)
+        except ProxyDownError as error:
+            self.watch.unreachable(error.why)
+            raise
+        if isinstance(result, Fault) and result.error_class not in _BEFORE_PROXY:
+            failed_s = time.monotonic()
+            await self.watch.require_working(began_s)
+            wait.add(time.monotonic() - failed_s)
+        return result
+
+    async def test(self) -> ProxyFault | None:
+        """Tests the proxy now. The test URL is the operator's, so it may have a private address."""
+        url = httpx.URL(self._way.proxy.test_url)
+        try:
+            dialler = self._through_proxy(url, "any", self._way.resolver)
+        except OSError as error:
+            return ProxyFault("test_url", f"endpoints.tls: {why_unusable(self._template.tls, error)}")
+        return await fault_of(dialler, url, self._template)
+
+    def _dialler(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> ProxyDialler:  # noqa: ARG002
+        return self._through_proxy(url, destination.egress, self._resolver)
+
+    def _through_proxy(self, url: httpx.URL, policy: str | tuple[str, ...], resolver: Resolver) -> ProxyDialler:
+        secure = uses_tls(url, httpx.URL(self._way.proxy.url))
+        return ProxyDialler(
+            url,
+            self._way,
+            context=self._context(self._template.tls) if secure else None,
+            policy=policy,
+            resolver=resolver,
+            pool=self.pool,
+            handshakes=self.handshakes,
+        )
+
+    def _on_change(self, fault: ProxyFault | None) -> None:
+        # A tunnel from before the outage may lead nowhere, and the attempt that tried it would be charged.
+        self.pool.close_idle()
+        self._report(fault)
+
+
+def sender_for(policy: EndpointPolicy, budget: int = MOST, on_change: OnChange = lambda _: None) -> EndpointSender:
+    """Returns the sender for everything that goes to an endpoint."""
+    if policy.proxy is None:
+        return EndpointSender(budget)
+    return ProxiedSender(budget, policy.proxy, policy.template, on_change)

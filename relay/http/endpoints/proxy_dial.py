@@ -1,0 +1,158 @@
+"""Opens the connections of endpoints through the operator's proxy, and never in another way.
+
+Plain http goes through a tunnel too. So the proxy connects to the address that was checked, and neither its headers nor
+its error pages reach a tenant.
+"""
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import httpx
+
+from relay.errors import ProxyDownError
+from relay.http.connections.connection import Connection, reason
+from relay.http.connections.dial import STAGGER_S, TURN_S, Dialler, alternating, authority, host, port_of
+from relay.http.connections.pool import Pool
+from relay.http.connections.resolver import Resolver
+from relay.http.connections.tunnel import Tunnel, credentials
+from relay.http.resources.cpu_wait import Wait
+from relay.http.resources.shortage import raise_if_short
+from relay.http.tls.handshakes import Handshakes
+from relay.model.delivery import ErrorClass, Fault
+from relay.model.endpoints import EndpointProxy
+from relay.rules.access.egress import is_address
+
+# A tenant's name can have any number of addresses, and a proxy may keep trying each long after the relay has left.
+MOST_ADDRESSES = 4
+
+
+class Refusal(NamedTuple):
+    """The proxy has opened no tunnel. `status` is None if it sent no HTTP response."""
+
+    status: int | None
+    wants_password: bool = False
+
+
+class Way(NamedTuple):
+    """What the diallers of one proxy share.
+
+    `resolver` looks up the proxy's name, for which tenants' names that hang must leave a thread. `on_slow` is called
+    when a connection is not open after `slow_s`.
+    """
+
+    proxy: EndpointProxy
+    resolver: Resolver
+    slow_s: float
+    on_slow: Callable[[], None]
+
+
+class ProxyDialler(Dialler):
+    """Opens connections to the host of one URL through tunnels. The egress policy applies to that host."""
+
+    def __init__(
+        self,
+        url: httpx.URL,
+        way: Way,
+        *,
+        context: ssl.SSLContext | None,
+        policy: str | tuple[str, ...],
+        resolver: Resolver,
+        pool: Pool,
+        handshakes: Handshakes,
+    ) -> None:
+        self._way = way
+        self._via = httpx.URL(way.proxy.url)
+        super().__init__(
+            url, self._via, context=context, policy=policy, resolver=resolver, pool=pool, handshakes=handshakes
+        )
+
+    async def connect(self, wait: Wait) -> Connection | Fault:
+        """Like `open`, but a refusal is a fault that tells a tenant nothing about the proxy or its network."""
+        timer = asyncio.get_running_loop().call_later(self._way.slow_s, self._way.on_slow)
+        try:
+            opened = await self.open(wait)
+        finally:
+            timer.cancel()
+        if isinstance(opened, Refusal):
+            why = "it is unreachable, or webhooks may not be sent to it"
+            return Fault(ErrorClass.CONNECT, f"cannot connect to {authority(self._url)}: {why}")
+        return opened
+
+    async def open(self, wait: Wait) -> Connection | Fault | Refusal:
+        """Return a connection that is ready for a request, or why there is none.
+
+        Raises ProxyDownError if the proxy is unreachable or overloaded, and ShortageError for a lack of our own.
+        """
+        name = host(self._url)
+        by_name = self._way.proxy.enforces_egress and not is_address(name)
+        hosts = [name] if by_name else await self._allowed(self._url)
+        if isinstance(hosts, Fault):
+            return hosts
+        targets = [f"[{each}]" if ":" in each else each for each in alternating(hosts)[:MOST_ADDRESSES]]
+        with self._pool.extra_sockets(len(targets) - 1) as together:
+            tunnel = await (self._first if together and len(targets) > 1 else self._in_turn)(targets, wait)
+        if isinstance(tunnel, Refusal):
+            return tunnel
+        if tunnel.transport.is_closing():
+            return Refusal(tunnel.status)
+        return await self._through(tunnel, wait)
+
+    async def _in_turn(self, targets: Sequence[str], wait: Wait) -> Tunnel | Refusal:
+        """Return the first tunnel that opens, with one socket at a time: an unresponsive address costs a second."""
+        for target in targets[:-1]:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(TURN_S):
+                    if isinstance(tunnel := await self._tunnel(target, wait), Tunnel):
+                        return tunnel
+        return await self._tunnel(targets[-1], wait)
+
+    async def _first(self, targets: Sequence[str], wait: Wait) -> Tunnel | Refusal:
+        """Return the first tunnel that opens, by Happy Eyeballs. The library races only its own sockets."""
+        left, tries, first = list(targets), list[asyncio.Task[Tunnel | Refusal]](), None
+        try:
+            while first is None and (left or not all(each.done() for each in tries)):
+                if left:
+                    tries.append(asyncio.create_task(self._tunnel(left.pop(0), wait)))
+                running = [each for each in tries if not each.done()]
+                await asyncio.wait(running, timeout=STAGGER_S if left else None, return_when=asyncio.FIRST_COMPLETED)
+                first = next(filter(None, map(_opened, tries)), None)
+        finally:
+            for each in tries:
+                each.cancel()
+                if (tunnel := _opened(each)) and tunnel is not first:
+                    tunnel.transport.abort()
+        # If any try has raised, its address might have answered.
+        return first or [each.result() for each in tries][-1]
+
+    async def _tunnel(self, target: str, wait: Wait) -> Tunnel | Refusal:
+        tunnel = await self._reach(wait)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(tunnel.transport.abort)
+            if await tunnel.open(f"{target}:{port_of(self._url)}", credentials(self._via)):
+                if tunnel.is_overloaded:
+                    raise ProxyDownError(f"it answers CONNECT with status {tunnel.status}", is_overloaded=True)
+                return Refusal(tunnel.status, tunnel.wants_password)
+            cleanup.pop_all()
+        return tunnel
+
+    async def _reach(self, wait: Wait) -> Tunnel:
+        """Connect to the proxy. Nothing of a tenant's has a part in that, so a failure is ours without a test."""
+        step = "its name does not resolve"
+        try:
+            addresses = await self._way.resolver.resolve(host(self._via))
+            step = "it accepts no connection"
+            sock = await self._socket(addresses, port_of(self._via))
+            step = "the TLS handshake with it failed"
+            return await self._attached(Tunnel(), sock, self._via, wait)
+        except OSError as error:
+            raise_if_short(error)
+            raise ProxyDownError(f"{step}: {reason(error)}") from None
+
+
+def _opened(attempt: asyncio.Task[Tunnel | Refusal]) -> Tunnel | None:
+    if not attempt.done() or attempt.cancelled() or attempt.exception():
+        return None
+    return result if isinstance(result := attempt.result(), Tunnel) else None

@@ -1,0 +1,27 @@
+"""Checks the captured tables, beyond what the findings say about them."""
+
+from collections.abc import Sequence
+
+from relay.captures.listing import list_captures
+from relay.database.connection.pool import Database
+from relay.model.destination import Destination
+from relay.operator.traps import bodies_of_deleted_rows, unused_requests
+from relay.operator.verdict import Verdict
+from relay.text.counts import counted
+
+_SUBJECT = "captures"
+
+
+async def check_captures(database: Database, destinations: Sequence[Destination]) -> list[Verdict]:
+    """Returns the warnings about captures and their `requests`, or one "ok"; nothing without captures."""
+    listed = await list_captures(database)
+    problems = [each for capture in listed.captures for each in capture.problems]
+    found = [Verdict(_SUBJECT, each.level, each.sentence) for each in problems if each.level == "warning"]
+    if listed.captures and not (problems or listed.faulty_jobs):
+        tables = counted(len(listed.captures), "table")
+        found.append(
+            Verdict(_SUBJECT, "ok", f"{tables}: triggers fire, columns exist, and each topic has a subscriber")
+        )
+    for each in destinations:
+        found += [*unused_requests(each, listed.captures), *bodies_of_deleted_rows(each, listed.captures)]
+    return found

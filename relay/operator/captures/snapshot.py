@@ -1,0 +1,158 @@
+"""`relay capture snapshot`: sends the existing rows of a captured table. schema/snapshot.sql has the single step.
+
+No row and no key reaches this process, so its memory does not depend on the table.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from relay.database.connection.faults import CONFLICTS
+from relay.database.row import Row
+from relay.errors import RelayError, StoppedError
+from relay.operator.captures.tables import Table, capture_of
+from relay.text.counts import counted, some_of
+from relay.text.sentences import Sentence
+
+#: How many jobs may wait for a receiver. The events of new changes wait behind them.
+BACKLOG = 2_000
+_ROWS_OF_A_STEP = 500
+_PAUSE_S = 0.1
+_PROGRESS_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshotted:
+    """A finished snapshot. It has `sent` so many rows, of which earlier commands had sent `sent_before`."""
+
+    table: str
+    destination: str | None
+    sent: int
+    sent_before: int
+
+
+class Snapshot:
+    """The snapshot of a table for one destination, or for all subscribers. `tell` gets sentences for the operator."""
+
+    def __init__(self, table: Table, destination: str | None, tell: Callable[[str], object]) -> None:
+        #: Ends `run` after its current step.
+        self.stop = asyncio.Event()
+        self._table = table
+        self._destination = destination
+        self._tell = tell
+        self._sent = self._sent_before = 0
+        self._told_s = time.monotonic()
+        self._obstacles: set[str] = set()
+
+    async def run(self, backlog: int = BACKLOG) -> Snapshotted:
+        """Begins the snapshot or continues it, and returns when every row has its job.
+
+        Raises StoppedError after `stop`, and RelayError if nobody would get the jobs.
+        """
+        for problem in (await capture_of(self._table)).problems:
+            if problem.kind == "replaced":
+                raise RelayError(problem.sentence)
+            self._tell(Sentence("warning: ", problem.sentence))
+        await self._busiest(backlog)
+        [started] = await self._fetch("snapshot_start")
+        self._sent = self._sent_before = started.sent
+        if started.is_new:
+            await self._outwait_writers()
+        else:
+            self._tell(f"{self._table.name}: continuing after {counted(self._sent, 'row')}")
+        while not await self._send(await self._room(backlog)):
+            pass
+        return Snapshotted(self._table.name, self._destination, self._sent, self._sent_before)
+
+    async def abort(self) -> bool:
+        """Forgets an unfinished snapshot, and returns whether there was one. Its jobs stay."""
+        [(aborted,)] = await self._fetch("snapshot_abort")
+        return bool(aborted)
+
+    async def _outwait_writers(self) -> None:
+        """Waits until the open transactions that have written the table have ended.
+
+        An uncommitted row is invisible, and its job may have been routed before the receiver subscribed.
+        """
+        writers = set(await self._fetch("table_writers"))
+        while writers:
+            await self._pause()
+            if writers := writers & set(await self._fetch("table_writers")):
+                pids = some_of(sorted(str(each.pid or "prepared") for each in writers))
+                self._report("writers", f"waiting for transactions that wrote the table before the start (pid {pids})")
+
+    async def _room(self, backlog: int) -> int:
+        """Waits until a step is worth its transaction. Returns how many rows may be sent before the next count."""
+        while True:
+            began_s = time.monotonic()
+            busiest = await self._busiest(backlog)
+            if (room := int(backlog - busiest.waiting)) >= min(_ROWS_OF_A_STEP, (backlog + 1) // 2):
+                return room
+            waiting = counted(busiest.waiting, "job", cap=backlog)
+            self._report("backlog", f"waiting while {busiest.receiver} has {waiting} to deliver; see `relay status`")
+            # With many endpoints a count is slow, and must not take most of the time.
+            await self._pause(max(_PAUSE_S, 2 * (time.monotonic() - began_s)))
+
+    async def _busiest(self, backlog: int) -> Row:
+        for row in await self._fetch("snapshot_backlog", cap=backlog):
+            return row
+        if self._destination is not None:
+            raise RelayError(
+                f"the destination {self._destination} is not registered, or is retired: configure it, and run "
+                "`relay sync`"
+            )
+        topic = (await capture_of(self._table)).topic
+        raise RelayError(
+            f"nobody subscribes to {topic}.created: add {topic}.* to the topics of a destination, and run `relay sync`"
+        )
+
+    async def _send(self, room: int) -> bool:
+        """Sends up to `room` rows. Returns whether the snapshot is finished."""
+        while room > 0:
+            [step] = await self._fetch("snapshot_step", most=min(room, _ROWS_OF_A_STEP))
+            if step.sent is None:
+                raise RelayError(
+                    f"the snapshot of {self._table.name} was aborted, or its capture has another topic now; the same "
+                    "command begins a new one"
+                )
+            if step.restarted:
+                self._sent_before = 0
+                self._tell(
+                    f"{self._table.name}: the capture has changed since the last step, so every row is sent anew"
+                )
+            self._sent = step.sent
+            if step.finished:
+                return True
+            if step.locked and not step.sent_now:
+                self._report("rows", f"waiting for {counted(step.locked, 'row')} that other transactions have locked")
+                await self._pause()
+                return False
+            self._report()
+            room -= step.sent_now
+        return False
+
+    async def _fetch(self, statement: str, **more: object) -> list[Row]:
+        """Runs a statement in a transaction of its own, as often as a lock or a row that moves makes it fail."""
+        parameters = {"id": self._table.id, "destination": self._destination, **more}
+        while not self.stop.is_set():
+            with contextlib.suppress(*CONFLICTS):
+                [rows] = await self._table.database.transact((statement, parameters))
+                return rows
+            self._report("table", "waiting for a lock that another transaction holds")
+            await self._pause()
+        raise StoppedError(f"interrupted after {counted(self._sent, 'row')}; the same command continues")
+
+    async def _pause(self, seconds: float = _PAUSE_S) -> None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.stop.wait(), seconds)
+
+    def _report(self, obstacle: str = "", sentence: str = "") -> None:
+        """Tells the progress every few seconds, and each kind of obstacle when it first occurs."""
+        if (obstacle and obstacle not in self._obstacles) or time.monotonic() - self._told_s >= _PROGRESS_S:
+            self._obstacles.add(obstacle)
+            self._told_s = time.monotonic()
+            total = self._table.estimated_rows
+            sent = f"{self._sent:,} of about {total:,} rows" if total > self._sent else counted(self._sent, "row")
+            self._tell("; ".join(filter(None, [f"{self._table.name}: {sent} sent", sentence])))

@@ -1,0 +1,145 @@
+"""What the owner of a table can do with its capture. That user has only outbox_producer, and so writes no audit log."""
+
+import contextlib
+import shlex
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
+
+from relay.captures.listing import defined_captures
+from relay.config.sections import DatabaseSection
+from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.pool import Database
+from relay.database.connection.raised import as_refusals
+from relay.database.connection.session import open_session
+from relay.database.row import Row
+from relay.errors import RelayError, SchemaError
+from relay.model.captures import Capture
+from relay.text.sentences import worded
+
+_NAME = "relay capture"
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """The connected user, with the name as SQL needs it. It may read the outbox's tables, or capture its own."""
+
+    name: str
+    may_read: bool
+    may_capture: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table of the connected user. `id` is its OID, which survives a renaming. `estimated_rows` is 0 if unknown."""
+
+    database: Database
+    id: int
+    name: str
+    estimated_rows: int
+
+
+@contextlib.asynccontextmanager
+async def connected(
+    section: DatabaseSection, warn: Callable[[str], None] | None = None
+) -> AsyncIterator[tuple[Database, User]]:
+    """Opens a connection for a user with any of the three roles. Raises SchemaError if the schema is too old."""
+    timeouts = {"connect_timeout_s": section.connect_timeout_s, "statement_timeout_s": section.statement_timeout_s}
+    async with open_session(section.current_dsn, name=_NAME, **timeouts) as session:
+        [found] = await session.transact(("capture_user", {}))
+    if not found:
+        raise SchemaError("the database has no outbox schema, or one without captures; run `relay migrate`")
+    [user] = found
+    async with Database(
+        section.current_dsn,
+        name=_NAME,
+        pool_size=1,
+        prepared_statements=False,
+        connect_timeout_s=section.connect_timeout_s,
+        statement_timeout_s=section.statement_timeout_s,
+        on_warning=warn,
+    ) as database:
+        yield database, user.into(User)
+
+
+@contextlib.asynccontextmanager
+async def owned_table(
+    section: DatabaseSection, name: str, warn: Callable[[str], None] | None = None
+) -> AsyncIterator[Table]:
+    """Finds a table by the user's search_path. Raises RelayError unless the user may capture it.
+
+    `warn` is told if a new definition ends the events of a subscriber.
+    """
+    async with connected(section, warn) as (database, user):
+        with as_refusals():
+            [[found]] = await database.transact(("find_table", {"name": name}))
+            [rows] = await database.transact(("table_facts", {"id": found.id}))
+            if not rows:
+                raise RelayError(
+                    f"{user.name} finds no table {name} with its search_path ({found.path}): write the name as in SQL, "
+                    "with its schema, and in double quotes if it has upper case"
+                )
+            [facts] = rows
+            if not facts.is_owned:
+                raise RelayError(
+                    f"{user.name} does not own {facts.name}: pass --user {shlex.quote(facts.owner)}, with that user's "
+                    "password in PGPASSWORD"
+                )
+            if not user.may_capture:
+                raise RelayError(
+                    f"{user.name} may not insert jobs; if the outbox has roles: GRANT outbox_producer TO {user.name}"
+                )
+            yield facts.into(Table, database=database)
+
+
+async def capture_of(table: Table) -> Capture:
+    """Returns the capture of a table. Raises RelayError if the table is not captured."""
+    for each in await defined_captures(table.database):
+        if each.table == table.name:
+            return each
+    raise RelayError(worded("{name} is not captured; `relay capture` lists the tables that are", name=table.name))
+
+
+async def add(
+    table: Table,
+    *,
+    topic: str | None,
+    columns: Sequence[str],
+    changed: Sequence[str],
+    tenant: str | None,
+    shape: str,
+    as_text: Sequence[str],
+) -> Capture:
+    """Captures the table, or replaces its definition. An empty list stands for the default."""
+    lists = {"columns": list(columns) or None, "changed": list(changed) or None, "as_text": list(as_text) or None}
+    await _unless_locked(table, "capture_add", topic=topic, tenant=tenant, shape=shape, **lists)
+    return await capture_of(table)
+
+
+async def remove(table: Table) -> bool:
+    """Removes the table's capture, and returns whether it had one. Its jobs stay."""
+    [(removed,)] = await _unless_locked(table, "capture_remove")
+    return bool(removed)
+
+
+async def example(table: Table) -> str:
+    """Returns the JSON that an INSERT of one of the table's rows would send; of a row of nulls if it is empty."""
+    await capture_of(table)
+    [(payload,)] = await _unless_locked(table, "capture_example")
+    if payload is None:
+        raise RelayError(f"{table.name} is empty, and one of its types allows no null: insert a row first")
+    return str(payload)
+
+
+async def _unless_locked(table: Table, statement: str, **parameters: object) -> list[Row]:
+    """Runs a statement on the table. Raises RelayError if another transaction has locked the table.
+
+    It does not try again, because the table's writers wait for as long as this statement does.
+    """
+    try:
+        [rows] = await table.database.transact((statement, {"id": table.id, **parameters}))
+    except CONFLICTS as error:
+        raise RelayError(
+            f"nothing was changed: another transaction holds a lock on {table.name}; run the command again when it "
+            "has ended"
+        ) from error
+    return rows

@@ -1,0 +1,148 @@
+"""Checks what only shows when several databases are seen together."""
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+
+from relay.config import Settings, database_file_faults
+from relay.config.databases.section import control
+from relay.config.sections import DatabaseSection
+from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, STANDBY
+from relay.database.connection.pool import Database, address, server_name
+from relay.databases.fan_out import Done, Duplicate, Outcome
+from relay.databases.findings import copies, of_unread
+from relay.model.destination import DATABASE_FIELD
+from relay.model.finding import Finding
+from relay.operator.findings.reading import sampled_jobs
+from relay.operator.verdict import Verdict
+from relay.text.counts import counted
+from relay.text.times import duration
+
+# How many of the newest jobs of each database are compared, and how many keys are remembered for that.
+_NEWEST = 1_000
+_MOST_KEYS = 200_000
+
+
+def coverage(settings: Settings, outcomes: Mapping[str, Outcome[list[Verdict]]]) -> dict[str, list[Verdict]]:
+    """Returns the verdicts of each database. For a database that was not checked, one verdict says why."""
+
+    def found(name: str, outcome: Outcome[list[Verdict]]) -> list[Verdict]:
+        if isinstance(outcome, Done):
+            return outcome.result
+        if isinstance(outcome, Duplicate):
+            return [Verdict("database", "warning", outcome.sentence, (of_unread(name, outcome),))]
+        sentence = "; ".join([str(outcome.error), *database_file_faults(settings)])
+        return [Verdict("database", "fault", sentence, (of_unread(name, outcome),))]
+
+    return {name: found(name, each) for name, each in outcomes.items()}
+
+
+@dataclass(slots=True)
+class _Server:
+    name: str
+    allowed: int
+    databases: int = 0
+    replicas: int = 1
+
+
+class Survey:
+    """Collects the servers, the newest idempotency keys and some jobs of the databases."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._servers: dict[datetime, _Server] = {}
+        self._unmarked = [name for name, each in settings.destinations.items() if DATABASE_FIELD not in each.key_suffix]
+        self._owners: dict[tuple[str, str], str] = {}
+        self._collisions: dict[str, Verdict] = {}
+        self._with_list: list[str] = []
+        self._sampled_jobs: dict[str, frozenset[int]] = {}
+
+    async def add(self, section: DatabaseSection) -> None:
+        """Reads one database. It adds nothing if a replica could not use it, which the other checks report."""
+        keys = {"destinations": self._unmarked, "most": _NEWEST}
+        with contextlib.suppress(*SCHEMA_MISSING, *PRIVILEGE_MISSING, *STANDBY):
+            async with Database(
+                section.current_dsn, name="relay check", pool_size=1, prepared_statements=False
+            ) as database:
+                [row], newest = await database.transact(("server_connections", {}), ("newest_keys", keys))
+                self._sampled_jobs[section.name] = await sampled_jobs(database)
+            server = self._servers.setdefault(row.started_at, _Server(server_name(section.current_dsn()), row.allowed))
+            server.databases += 1
+            server.replicas = max(server.replicas, row.replicas)
+            for destination, key in newest:
+                self._note(section.name, destination, key)
+            if self._has_list(section):
+                self._with_list.append(section.name)
+
+    def verdicts(self) -> list[Verdict]:
+        """Returns the verdicts across all added databases: connections, databases kept awake, copies and collisions."""
+        collisions = [each for _, each in sorted(self._collisions.items())]
+        return [*self._connections(), *self._kept_awake(), *self._copies(), *collisions]
+
+    def _copies(self) -> Iterator[Verdict]:
+        """One verdict for the databases that are copies of each other."""
+        by_sentence: dict[str, list[Finding]] = {}
+        for _, each in sorted(copies(self._sampled_jobs).items()):
+            by_sentence.setdefault(each.sentence, []).append(each)
+        return (Verdict("copy", "warning", sentence, tuple(found)) for sentence, found in by_sentence.items())
+
+    def _has_list(self, section: DatabaseSection) -> bool:
+        """Whether the list's query runs in this database, which should sleep. Only the addresses are compared."""
+        listed = self._settings.databases.listed
+        if not (section.sleeps and listed.is_present):
+            return False
+        return address(section.current_dsn()) == address(control(self._settings.database, listed).current_dsn())
+
+    def _kept_awake(self) -> Iterator[Verdict]:
+        every = duration(self._settings.databases.listed.every_s)
+        for name in sorted(self._with_list):
+            sentence = (
+                f"every replica runs the query of databases.listed in {name} every {every}, so that database is never "
+                "left alone: if it must be, move the list to another one"
+            )
+            yield Verdict("sleep", "warning", sentence)
+
+    def _note(self, database: str, destination: str, key: str) -> None:
+        if (other := self._owners.get((destination, key))) is None:
+            if len(self._owners) < _MOST_KEYS:
+                self._owners[destination, key] = database
+            return
+        sentence = (
+            f"{' and '.join(sorted([other, database]))} both have a job for {destination} with the idempotency key "
+            f"{key}, so its receiver may drop one of them: put {DATABASE_FIELD} into "
+            f"destinations.{destination}.key_suffix as in docs/deploy/merging-relays.md#keep-the-keys"
+        )
+        self._collisions.setdefault(destination, Verdict("keys", "warning", sentence))
+
+    def _connections(self) -> Iterator[Verdict]:
+        """Compares each server's connections with those that the replicas need.
+
+        A shortfall is only a warning, since a pooler may stand between the replicas and the server.
+        """
+        sleeps = self._settings.database.sleeps
+        for server in sorted(self._servers.values(), key=lambda server: server.name):
+            of_replica, spread = self._of_replica(server.databases)
+            needed = server.replicas * of_replica
+            sentence = (
+                f"{server.name} allows {counted(server.allowed, 'connection')}; up to {needed:,} are for "
+                f"{counted(server.replicas, 'replica')} with {spread}, without rollouts, dashboard and portal"
+            )
+            if needed > server.allowed:
+                lower = "database.max_awake or database.pool_size" if sleeps else "database.pool_size"
+                yield Verdict("server", "warning", f"{sentence}: raise max_connections, lower {lower}, or use a pooler")
+            elif sleeps:
+                room = f"only awake databases show the replicas, and there is room for {server.allowed // of_replica:,}"
+                yield Verdict("server", "ok", f"{sentence}; {room}")
+            else:
+                yield Verdict("server", "ok", sentence)
+
+    def _of_replica(self, databases: int) -> tuple[int, str]:
+        """Returns how many connections a replica may have to a server with so many databases, and what for."""
+        common = self._settings.database
+        if not common.sleeps:
+            each = common.pool_size + self._settings.replica.notify
+            return databases * each, f"{each} to each of {counted(databases, 'database')}"
+        awake = min(common.max_awake, databases)
+        most = common.model_copy(update={"max_awake": awake}).server_connections
+        return most, f"{most:,} for visits and for {awake:,} of {counted(databases, 'database')} awake"

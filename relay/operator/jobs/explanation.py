@@ -1,0 +1,215 @@
+"""Explains in one sentence why a job is not delivered yet, or how it ended. All times are the database's."""
+
+from collections.abc import Sequence
+
+from relay.endpoints import explanation as endpoint_explanation
+from relay.endpoints.explanation import EndpointCondition
+from relay.model.captures import FAULT_DESTINATION
+from relay.model.discard import DiscardReason
+from relay.model.endpoints import is_endpoint
+from relay.model.job_state import DisabledEndpoint, FailedAttempt, Holder, JobState
+from relay.rules.diagnosis.destination_condition import FOR_VISIT, Condition, obstacle
+from relay.rules.matching.discard import described
+from relay.text.counts import counted
+from relay.text.sentences import Sentence, worded
+from relay.text.times import duration, instant
+
+_NO_RECORD = "its attempt records have been deleted"
+_ASLEEP = f"the database sleeps, so the job {FOR_VISIT}"
+
+
+def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:
+    """Returns one sentence that says why a job is not delivered yet, or how it ended.
+
+    `budget` is the destination's `max_attempts`, None if this configuration does not have the destination. `condition`
+    is what the live replicas know of the destination, None if no replica is connected or visits the database.
+    `replicas` is the number of live replicas, whether or not they have the destination.
+    """
+    return Sentence(_situation(job, budget, condition, replicas), _expired_leases(job.failures), _missed(job))
+
+
+def why_of_endpoint(
+    job: JobState, endpoint: EndpointCondition | None, *, budget: int | None, replicas: int, asleep: bool = False
+) -> str:
+    """Returns the sentence for a job of an endpoint, which is None if the job's tenant no longer has it.
+
+    With `asleep`, no replica is connected, but one that serves endpoints visits the database.
+    """
+    if job.status not in {"pending", "blocked"}:
+        return why(job, budget=budget, condition=None, replicas=replicas)
+    if endpoint is None:
+        return f"endpoint {job.destination} was deleted, so a replica discards the job"
+    place, sendable = _place(job, budget)
+    if phrase := endpoint_explanation.obstacle(endpoint):
+        place = f"endpoint {job.destination} {phrase}; {place}"
+    elif sendable and asleep:
+        place += f"; {_ASLEEP}"
+    elif sendable:
+        place += f"; {_for_slot(job) if replicas else obstacle(None)}"
+    return Sentence(place, _expired_leases(job.failures), _missed(job))
+
+
+def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
+    match job.status:
+        case "done":
+            return f"delivered at {instant(job.finished_at)} after {counted(job.attempts, 'attempt')}"
+        case "discarded":
+            return _discarded(job)
+        case "dead":
+            blocking = "; it blocks the later jobs of its entity" if job.holds_lane else ""
+            detail = job.failures[-1].detail if job.failures else _NO_RECORD
+            return f"dead since {instant(job.finished_at)}: {detail}{blocking}; redrive or discard it"
+        case "unrouted":
+            missing = f"no destination subscribed to topic {job.topic} when the job was inserted"
+            return Sentence(missing, worded("; `relay route` sends it to the current subscribers"))
+        case "running":
+            return _running(job, budget)
+    return _waiting(job, budget, condition, replicas)
+
+
+def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
+    """Returns a clause such as "; 2 leases expired without a recorded outcome", or "" if no lease expired.
+
+    Those attempts may or may not have reached the receiver.
+    """
+    number = sum(each.error_class == "lease_expired" for each in failures)
+    return f"; {counted(number, 'lease')} expired without a recorded outcome" if number else ""
+
+
+def _missed(job: JobState) -> str:
+    if job.discard_reason == "no subscriber" or not job.missed_by:
+        return ""
+    return f"; {_were_disabled(job.missed_by)}, and got no copy"
+
+
+def _were_disabled(endpoints: Sequence[DisabledEndpoint]) -> str:
+    names = " and ".join(f"{each.name} ({each.origin})" for each in endpoints)
+    return f"endpoint {names} was disabled" if len(endpoints) == 1 else f"endpoints {names} were disabled"
+
+
+def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
+    if reason == "no subscriber":
+        cause = _were_disabled(job.missed_by) if job.missed_by else "no endpoint of its tenant wanted it"
+        return f"discarded at {instant(job.finished_at)}: no subscriber, as {cause}"
+    if reason == "endpoint deleted":
+        return f"discarded at {instant(job.finished_at)}, since its endpoint was deleted"
+    if reason == "forbidden":
+        detail = "its topic was not in the catalogue, or the endpoint is another tenant's"
+        return f"discarded at {instant(job.finished_at)} as forbidden, since {detail}"
+    detail = ""
+    if reason == "filtered":
+        detail = f", since its payload did not pass the filter of {job.destination}"
+    elif reason == "expired" and job.expires_at and job.finished_at and job.expires_at <= job.finished_at:
+        detail = f", since its expires_at was {instant(job.expires_at)}"
+    elif reason == "expired" and is_endpoint(job.destination or ""):
+        detail = ", since it was older than endpoints.discard_after_s"
+    elif reason == "expired":
+        detail = f", since it was older than the max_age_s of {job.destination}"
+    ended = f"discarded at {instant(job.finished_at)} as {described(reason, job.superseded_by)}{detail}"
+    if job.entity_key is None:
+        return Sentence(ended, worded(f"; `relay dead redrive {job.id}` sends it after all"))
+    return Sentence(ended, worded(f"; `relay dead redrive {job.id} --force` sends it after all, possibly out of order"))
+
+
+def _discarded(job: JobState) -> str:
+    if job.discard_reason is not None:
+        return _discarded_by_rule(job, job.discard_reason)
+    operation = job.operation
+    if operation is None:
+        return f"discarded at {instant(job.finished_at)}"
+    verb = {"cancel": "cancelled", "erase": "erased"}.get(operation.verb, "discarded")
+    reason = f": {operation.why}" if operation.why else ""
+    return f"{verb} at {instant(operation.at)} by {operation.actor}{reason}"
+
+
+def _running(job: JobState, budget: int | None) -> str:
+    left_s = job.lease_left_s or 0.0
+    if left_s > 0:
+        lease = f"its lease expires in {duration(left_s)}"
+    else:
+        lease = f"its lease expired {duration(-left_s)} ago, and the next sweep reclaims the job"
+    return f"running on replica {job.locked_by}, {_attempt(job.attempts, job.max_attempts, budget)}; {lease}"
+
+
+def _waiting(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
+    reasons = [] if job.paused_why is None else [f"destination {job.destination} is paused: {job.paused_why}"]
+    place, sendable = _place(job, budget)
+    reasons.append(place)
+    if sendable and job.paused_why is None:
+        return Sentence(place, "; ", _unsent(job, budget, condition, replicas))
+    return "; ".join(reasons)
+
+
+def _place(job: JobState, budget: int | None) -> tuple[str, bool]:
+    """Returns where a waiting job stands, and whether it or the holder of its lane is due."""
+    holder = job.holder
+    if holder is not None and holder.id != job.id:
+        behind = f"waits behind job {holder.id} of the same entity, which {_holding(holder, budget)}"
+        return behind, holder.status == "pending" and holder.due_in_s <= 0
+    return (f"due for {duration(-job.due_in_s)}", True) if job.due_in_s <= 0 else (_later(job, budget), False)
+
+
+def _holding(holder: Holder, budget: int | None) -> str:
+    match holder.status:
+        case "running":
+            attempt = _attempt(holder.attempts, holder.max_attempts, budget)
+            return f"is running on replica {holder.locked_by}, {attempt}"
+        case "dead":
+            return f"died at {instant(holder.finished_at)}: {holder.detail or _NO_RECORD}; redrive or discard that job"
+        case "blocked":
+            return "is blocked until the next sweep"
+    when = f"due in {duration(holder.due_in_s)}" if holder.due_in_s > 0 else "due"
+    if holder.attempts == 0:
+        return f"is {when}"
+    tries = _tries(holder.attempts, holder.max_attempts, budget)
+    again = when.replace("due", "due again", 1)
+    return f"failed {tries} and is {again}" + (f": {holder.detail}" if holder.detail else "")
+
+
+def _later(job: JobState, budget: int | None) -> str:
+    if job.attempts or job.failures:
+        detail = f": {job.failures[-1].detail}" if job.failures else ""
+        tries = _tries(job.attempts, job.max_attempts, budget)
+        return f"failed {tries} and is due again in {duration(job.due_in_s)}{detail}"
+    return f"scheduled for {instant(job.run_at)}, in {duration(job.due_in_s)}"
+
+
+def _unsent(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
+    if budget is None and not job.registered:
+        if job.destination == FAULT_DESTINATION:
+            return worded(
+                "its row has no usable key or tenant, or cannot be sent whole; `relay capture` says what to do"
+            )
+        return f"destination {job.destination} is neither registered nor in this configuration: check the spelling"
+    if condition and condition.asleep:
+        return obstacle(condition) or _ASLEEP
+    everywhere = condition is None or condition.breaker == "closed" or condition.affected == condition.replicas
+    if everywhere and (reason := obstacle(condition)):
+        return reason
+    where = ""
+    if condition is not None and condition.replicas < replicas:
+        where = f"; configured at only {condition.replicas} of {replicas} replicas"
+    return _for_slot(job) + where
+
+
+def _for_slot(job: JobState) -> str:
+    behind = f", behind {counted(job.ahead, 'due job')} of its priority" if job.ahead else ""
+    return f"waiting for a free slot at {job.destination}{behind}"
+
+
+def _attempt(attempts: int, own: int | None, budget: int | None) -> str:
+    most = own if own is not None else budget
+    if most is not None and attempts > most:
+        return f"attempt {attempts}, beyond its budget of {most}"
+    return f"attempt {_of(attempts, own, budget)}"
+
+
+def _of(attempts: int, own: int | None, budget: int | None) -> str:
+    most = own if own is not None else budget
+    return str(attempts) if most is None else f"{attempts} of {most}"
+
+
+def _tries(attempts: int, own: int | None, budget: int | None) -> str:
+    """Returns `1 attempt` or `1 of 12 attempts`."""
+    of = _of(attempts, own, budget)
+    return f"{of} attempts" if " of " in of else counted(attempts, "attempt")

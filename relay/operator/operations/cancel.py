@@ -1,0 +1,24 @@
+"""Which jobs may be cancelled."""
+
+from collections.abc import Collection, Sequence
+
+from relay.operator.operations.report import Report, fitting
+from relay.operator.operations.summary import JobSummary
+
+# The statuses in which many jobs can be cancelled at once.
+CANCELLABLE = ["pending", "blocked", "unrouted"]
+
+
+def cancellable(
+    report: Report, jobs: Sequence[JobSummary], *, backfilled: Collection[str | None] = ()
+) -> list[JobSummary]:
+    """Returns the jobs that are neither started nor finished, and counts the others as refused.
+
+    Refuses the jobs of `backfilled` destinations too, since the backfill would copy them again.
+    """
+    if copied := sum(job.destination in backfilled for job in jobs):
+        report.refused += copied
+        jobs = [job for job in jobs if job.destination not in backfilled]
+        reason = "a backfill would copy some of the jobs again; cancel them when it has ended"
+        report.reasons += [reason] if reason not in report.reasons else []
+    return fitting(report, jobs, lambda job: job.status in CANCELLABLE, "cannot be cancelled")

@@ -1,0 +1,22 @@
+"""Which jobs may have their content erased."""
+
+from collections.abc import Sequence
+
+from relay.operator.operations.report import Report
+from relay.operator.operations.summary import JobSummary
+
+
+def erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> list[JobSummary]:
+    """Returns the jobs whose content may be erased, and counts the others as refused.
+
+    `discard` allows it for undelivered jobs, which are discarded as well.
+    """
+    allowed = [job for job in jobs if job.status in {"done", "discarded"} or (discard and job.status != "running")]
+    running = sum(job.status == "running" for job in jobs)
+    undelivered = len(jobs) - len(allowed) - running
+    report.refused += running + undelivered
+    if running:
+        report.reasons.append(f"{running} running: a request in flight cannot be recalled; try again later")
+    if undelivered:
+        report.reasons.append(f"{undelivered} not delivered: --discard discards and erases them too")
+    return allowed

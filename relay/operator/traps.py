@@ -1,0 +1,76 @@
+"""Checks for settings that are valid, but silently do something else than was meant."""
+
+from collections.abc import Iterator, Sequence
+
+from relay.model.captures import EVENTS, CaptureDefinition
+from relay.model.destination import Destination
+from relay.operator.verdict import Verdict
+from relay.rules.matching.filters import may_pass
+from relay.rules.matching.topics import EVENT_TOPICS, matches
+from relay.rules.requests.body_syntax import doubled_fields, payload_fields
+from relay.rules.requests.method_and_path import form_of
+from relay.text.counts import some_of
+from relay.text.escaping import escaped
+
+# The keys of an event whose values differ from event to event (schema/events.sql).
+_VARYING = frozenset({"timestamp", "destination", "data"})
+
+
+def filtered_events(each: Destination) -> Iterator[Verdict]:
+    """Warns if a destination subscribes to events about the relay, and its filter can pass none of them."""
+    topics = [topic for topic in EVENT_TOPICS if matches(each.topics, topic)]
+    if each.filter is None or not topics:
+        return
+    if not any(may_pass(each.filter, {"type": topic, "version": 1}, _VARYING) for topic in topics):
+        sentence = (
+            f"destinations.{each.name}.filter discards every event about the relay that {each.name} subscribes to, "
+            f"such as {topics[0]}: let the filter also pass a `type` that begins with relay., or send these events to "
+            "another destination"
+        )
+        yield Verdict("configuration", "warning", sentence)
+
+
+def unused_requests(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[Verdict]:
+    """Warns of an entry of `requests` that looks like a topic of a captured table, but is none."""
+    captured = [f"{capture.topic}.{event}" for capture in captures for event in EVENTS]
+    named = {form.topic for form in each.requests}
+    for capture in captures:
+        prefix = f"{capture.topic}."
+        # If each topic has an entry of its own, a further one is meant for other jobs.
+        unnamed = [prefix + event for event in EVENTS if prefix + event not in named]
+        unnamed = [topic for topic in unnamed if matches(each.topics, topic)]
+        for entry in sorted(named):
+            if unnamed and entry.startswith(prefix) and not any(matches([entry], topic) for topic in captured):
+                sent = some_of([f"{topic} as {form_of(each.requests, topic).method}" for topic in unnamed])
+                sentence = (
+                    f"destinations.{each.name}.requests.{entry} matches no topic of the captured table "
+                    f"{capture.table}, so it sends {sent}: correct the entry's topic"
+                )
+                yield Verdict("configuration", "warning", sentence)
+
+
+def doubled_braces(each: Destination) -> Iterator[Verdict]:
+    """Warns of a field in the form of Jinja or Handlebars."""
+    for form in each.requests:
+        if form.body and (names := doubled_fields(form.body)):
+            field = f"{{{escaped(names[0])}}}"
+            sentence = (
+                f"destinations.{each.name}.requests.{form.topic}.body has {{{field}}}, which sends the text {field}: "
+                "write single braces to send the value"
+            )
+            yield Verdict("configuration", "warning", sentence)
+
+
+def bodies_of_deleted_rows(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[Verdict]:
+    """Warns if a body reads the payload of a deleted row, which is empty in the shape `row`."""
+    for capture in captures:
+        topic = f"{capture.topic}.deleted"
+        form = form_of(each.requests, topic)
+        fields = payload_fields(form.body) if form.body else []
+        if fields and capture.shape == "row" and matches(each.topics, topic):
+            sentence = (
+                f"destinations.{each.name}.requests.{form.topic}.body has {{{escaped(fields[0])}}}, but the table "
+                f"{capture.table} is captured in the shape row, so {topic} has an empty payload: give that topic an "
+                "entry that does not read it, or use the shape change"
+            )
+            yield Verdict("configuration", "warning", sentence)

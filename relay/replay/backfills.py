@@ -1,0 +1,41 @@
+"""Reads how far each backfill has come. Many operations are refused until a destination's backfill has ended."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal
+
+from relay.database.connection.pool import Database
+
+
+@dataclass(frozen=True, slots=True)
+class Backfill:
+    """A backfill of `destination` with the jobs of `source`, and which of its steps are done.
+
+    Only a merge has a `phase`, and `late` copies; see `relay.operator.replay.backfill_merge`. `pause_why` is the
+    reason of the pause that the destination has after the backfill. `lacking` counts the selected jobs that were not
+    copied, since a rule had discarded them at the source.
+    """
+
+    destination: str
+    source: str
+    registered: bool
+    cut: bool
+    copied: int
+    ended: bool
+    aborted: bool
+    phase: Literal["check", "copy", "move", "undo"] | None
+    late: int
+    since: datetime | None
+    pause_why: str | None
+    lacking: int
+
+
+async def all_backfills(database: Database) -> list[Backfill]:
+    """Returns every backfill, also ended ones."""
+    [rows] = await database.transact(("backfills", {}))
+    return [row.into(Backfill) for row in rows]
+
+
+async def being_backfilled(database: Database) -> set[str]:
+    """Returns the destinations whose backfill has not ended."""
+    return {each.destination for each in await all_backfills(database) if not each.ended}

@@ -1,0 +1,212 @@
+"""Asks a database which one it is, and whether it has work."""
+
+import contextlib
+import math
+import time
+from collections.abc import AsyncIterator, Sequence
+from typing import NamedTuple
+
+from relay import __version__
+from relay.config.sections import DatabaseSection
+from relay.database.connection.faults import SCHEMA_MISSING
+from relay.database.connection.pool import Database
+from relay.database.connection.session import Session, open_session
+from relay.database.row import Row
+from relay.database.schema.migrate import compare
+from relay.database.schema.migration import Comparison, known_migrations
+from relay.database.statements import Parameters
+from relay.databases import visit_schedule
+from relay.databases.directory import identity
+from relay.databases.lifecycle import SOON_S, Work
+from relay.engine.flow.fleet_rate_limit import ALIVE_S
+from relay.engine.settle.store import as_jsonb
+from relay.errors import SchemaError
+from relay.model.databases import Outage, Visited
+from relay.runtime.databases.findings_cache import Lookout
+from relay.runtime.process import Process
+from relay.telemetry.tally import Gauge
+from relay.text.commands import on_database
+
+
+class Answer(NamedTuple):
+    """A database's answer to a visit. A database that never sleeps is not asked for work, and has no `details`."""
+
+    work: Work
+    identity: str | None = None
+    details: Visited | None = None
+
+
+_ALWAYS = Work(due_in_s=0.0, visit_in_s=math.inf)
+
+
+class _Known(NamedTuple):
+    """A cached answer that found no work. It is valid until `until_s`, while visit.sql returns the same `calm`."""
+
+    calm: str
+    found: Visited
+    until_s: float
+    #: The parameter of that name with which it was asked.
+    skipping: object
+
+
+def refuse_unusable(schema: Comparison, name: str) -> None:
+    """Raises SchemaError unless a replica can use the schema of the database with this name."""
+    if not schema.usable:
+        raise SchemaError(on_database(schema.sentence, name))
+
+
+class Visitor:
+    """Runs visit.sql and visit_work.sql, and tells the junction which destinations the database waits for.
+
+    All its times are on the monotonic clock.
+    """
+
+    def __init__(self, process: Process, section: DatabaseSection) -> None:
+        self._process = process
+        self._section = section
+        #: When the database last answered.
+        self.seen_s = -math.inf
+        #: The database's latest sample.
+        self.gauges: Sequence[Gauge] = ()
+        #: The destinations that were paused when the database last answered.
+        self.paused: Sequence[str] = ()
+        self._known: _Known | None = None
+        # The destinations whose breakers were written together with the last question.
+        self._recorded: set[str] = set()
+        settings = process.settings
+        has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
+        has_list = settings.databases.is_present and has_dashboard
+        #: Only the dashboard's list of several databases needs it.
+        self.lookout = Lookout(process, section) if has_list and section.sleeps else None
+
+    async def visit(self) -> Answer:
+        """Asks the database for work on a new connection, whose errors say more than a pool's. Raises SchemaError."""
+        if not self._section.sleeps:
+            await self._compare()
+            return Answer(_ALWAYS)
+        async with self._session() as session:
+            if self._process.until_idle and self.seen_s == -math.inf:
+                [outages] = await session.transact(("outages", {}))
+                self._process.junction.recall(row.into(Outage) for row in outages)
+            answer = await self._ask(session)
+            answered_s = time.monotonic()
+            # A database with work is about to wake, and must not wait for this.
+            lookout = self.lookout if self.lookout and self.lookout.is_due and answer.work.due_in_s > SOON_S else None
+            may_have_findings = lookout is not None and await lookout.glance(session)
+        if lookout is None:
+            return answer
+        if may_have_findings:
+            await lookout.read()
+        work, took_s = answer.work, time.monotonic() - answered_s
+        return answer._replace(work=work._replace(due_in_s=work.due_in_s - took_s, visit_in_s=work.visit_in_s - took_s))
+
+    async def _ask(self, session: Session) -> Answer:
+        began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
+        if known is None or began_s >= known.until_s or known.skipping != self._process.skipping:
+            visit, work = await self._ask_whole(session, parameters)
+        else:
+            [[visit]], self._recorded = await session.transact(("visit", parameters)), set()
+            if visit.calm == known.calm:
+                return self._answer(known.found, began_s)
+            [[work]] = await session.transact(("visit_work", parameters))
+        if (work.schema or 0) < known_migrations()[-1].version:
+            await self._compare()
+        return await self._remember(session, visit, work, began_s, parameters)
+
+    async def look(self, database: Database, *, waking: bool = False) -> Answer:
+        """Asks the database for its identity and its work through the pool. `waking` is passed to `Junction.held`."""
+        if not self._section.sleeps:
+            return Answer(_ALWAYS, await identity(database))
+        began_s, parameters = time.monotonic(), self._parameters(waking=waking)
+        visit, work = await self._ask_whole(database, parameters)
+        return await self._remember(database, visit, work, began_s, parameters)
+
+    async def _ask_whole(self, source: Database | Session, parameters: Parameters) -> tuple[Row, Row]:
+        """visit.sql removes the recorded breakers, so those that still hold are written in the same transaction."""
+        statements = [("visit", parameters), ("visit_work", parameters)]
+        if breakers := self._process.junction.breakers(self._section.name):
+            statements.append(("visit_breakers", {"breakers": as_jsonb(breakers)}))
+        [visit], [work], *_ = await source.transact(*statements)
+        self._recorded = set(breakers)
+        return visit, work
+
+    async def _compare(self) -> None:
+        section = self._section
+        refuse_unusable(await compare(section.current_dsn(), connect_timeout_s=section.connect_timeout_s), section.name)
+
+    @contextlib.asynccontextmanager
+    async def _session(self) -> AsyncIterator[Session]:
+        section = self._section
+        try:
+            async with open_session(
+                section.current_dsn,
+                name=f"{self._process.connection_name} visit",
+                connect_timeout_s=section.connect_timeout_s,
+                statement_timeout_s=section.statement_timeout_s,
+            ) as session:
+                yield session
+        except SCHEMA_MISSING:
+            await self._compare()
+            raise
+
+    async def _remember(
+        self, source: Database | Session, visit: Row, work: Row, began_s: float, asked: Parameters
+    ) -> Answer:
+        self.gauges = [Gauge(*each) for each in work.gauges]
+        found, junction = work.into(Visited), self._process.junction
+        self.paused = found.paused or ()
+        lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
+        self._known = _Known(visit.calm, found, began_s + self._tidy_s(), asked["skipping"]) if lasts else None
+        junction.resume(found.resumed or {}, began_s)
+        if found.held is not None:
+            due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
+            # Sorted, so that first attempts replace the retries of the same destination.
+            junction.line_up(self._section.name, dict(sorted(due, reverse=True)))
+            if (breakers := junction.breakers(self._section.name)).keys() != self._recorded:
+                await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
+        return self._answer(found, began_s)
+
+    def _answer(self, found: Visited, began_s: float) -> Answer:
+        self.seen_s = time.monotonic()
+        # Counted from the start of the statement, which cannot see a job that was committed later.
+        took_s, section = self.seen_s - began_s, self._section
+        in_s = visit_schedule.next_visit_in_s(
+            section.name, time.time() - took_s, every_s=section.visit_s, lag=self._process.visit_lag
+        )
+        if found.untidy and found.attended:
+            # Another replica is doing the maintenance. By this time it has written its last sample, unless it has more
+            # work or has died.
+            in_s = min(in_s, (section.sleep_after_s or 0.0) + ALIVE_S)
+        due_in_s = math.inf if found.due_in_s is None else found.due_in_s
+        later_s = [held_s for _, _, held_s in found.held or () if held_s > SOON_S]
+        visit_in_s = min(in_s - took_s, due_in_s, *later_s)
+        if self._process.until_idle and due_in_s > SOON_S:
+            # Work that is due later is left to the next run. Otherwise one of many databases would always be awake, and
+            # the run would never end.
+            visit_in_s = section.visit_s
+        work = Work(due_in_s, visit_in_s, bool(found.held), found.untidy, found.attended)
+        return Answer(work, found.identity, found)
+
+    def _parameters(self, *, waking: bool) -> Parameters:
+        process, name = self._process, self._section.name
+        findings = process.findings.for_visits(time.time())
+        return {
+            "name": process.locked_by,
+            "version": __version__,
+            "every_s": self._section.visit_s,
+            "destinations": sorted(process.destinations),
+            "skipping": process.skipping,
+            "held": process.junction.held(name, retry=False, waking=waking),
+            "held_retries": process.junction.held(name, retry=True, waking=waking),
+            "endpoints": process.endpoint_policy is not None,
+            "sifts": (budgets := process.endpoint_budgets) is not None and not budgets.slots.in_crowd(time.monotonic()),
+            "tidy_s": self._tidy_s(),
+            "findings": as_jsonb(findings) if findings else None,
+        }
+
+    def _tidy_s(self) -> float:
+        process, retention, policy = self._process, self._process.retention(), self._process.endpoint_policy
+        ages_s = [retention.done_s, retention.dead_s, retention.attempt_s]
+        ages_s += [age_s for each in process.destinations.values() for age_s in (each.retention.done_s, each.max_age_s)]
+        ages_s += [policy.disable_after_s, policy.discard_after_s] if policy else []
+        return visit_schedule.tidy_s(ages_s)

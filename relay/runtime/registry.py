@@ -1,0 +1,108 @@
+"""Compares a database's registry with the configuration, at the start and after each reload.
+
+Only `relay sync` changes the registry of a single database. One of several may have been missed, so a replica syncs it.
+"""
+
+import logging
+import math
+from collections.abc import Callable, Sequence
+from collections.abc import Set as AbstractSet
+
+from relay.config import Settings
+from relay.database.connection.pool import Database
+from relay.errors import RelayError
+from relay.model.destination import Destination
+from relay.operator.databases.missed_sync import catch_up
+from relay.operator.destinations.registry import Destinations
+from relay.operator.endpoints.catalogue import unserved
+from relay.rules.backoff import doubled_s
+from relay.runtime.process import Process
+from relay.telemetry import event
+
+# A sync is refused while `relay migrate` builds the indexes for endpoints, which takes a moment in a new database.
+_FIRST_RETRY_S, _LONGEST_RETRY_S = 0.5, 15.0
+
+
+class RegistryKeeper:
+    """The loop "registry". It calls `on_synced` after it has changed the registry.
+
+    Without `syncs`, it only logs differences. It does nothing until the settings differ from `compared`.
+    """
+
+    def __init__(
+        self,
+        process: Process,
+        database: Database,
+        *,
+        on_synced: Callable[[], None],
+        syncs: bool = True,
+        compared: Settings | None = None,
+    ) -> None:
+        self._syncs = syncs
+        self._process = process
+        self._database = database
+        self._on_synced = on_synced
+        self._compared = compared
+        self._refused_why: str | None = None
+        self._retry_s = 0.0
+
+    async def step(self) -> float:
+        """Syncs the database if it was missed, and logs what still differs; returns the seconds until the next step."""
+        settings, destinations = self._process.settings, list(self._process.destinations.values())
+        if settings is self._compared and self._refused_why is None:
+            return math.inf
+        if self._syncs:
+            await self._catch_up(settings.registry.generation, destinations)
+        if settings is not self._compared:
+            await report_differences(self._database, settings, destinations, self._process.skipped)
+        self._compared = settings
+        self._retry_s = doubled_s(self._retry_s, _FIRST_RETRY_S, _LONGEST_RETRY_S) if self._refused_why else 0.0
+        return self._retry_s or math.inf
+
+    async def _catch_up(self, generation: int, destinations: Sequence[Destination]) -> None:
+        policy, actor = self._process.endpoint_policy, self._process.locked_by
+        try:
+            found = await catch_up(self._database, destinations, policy, generation=generation, actor=actor)
+        except RelayError as error:
+            if str(error) != self._refused_why:
+                event(logging.ERROR, "database_not_synced", why=str(error))
+            self._refused_why = str(error)
+            return
+        self._refused_why = None
+        if found is None:
+            return
+        self._on_synced()
+        if not found.gaps:
+            event(logging.INFO, "database_synced", generation=generation, from_generation=found.from_generation)
+            return
+        event(
+            logging.WARNING,
+            "database_synced",
+            generation=generation,
+            from_generation=found.from_generation,
+            destinations=found.gaps,
+            until=found.until.isoformat(),
+            advice="these destinations lack jobs that were inserted until then; see `relay backfill --help`",
+        )
+
+
+async def report_differences(
+    database: Database, settings: Settings, destinations: Sequence[Destination], skipped: AbstractSet[str]
+) -> None:
+    """Logs where the registry differs from the configuration. Also logs if the configuration has no destination."""
+    registered = {r.name: r for r in await Destinations(database).registered() if not r.retired}
+    if sentence := await unserved(database, configured=settings.endpoints.is_present):
+        event(logging.WARNING, "endpoints_differ", advice=sentence)
+    if not destinations and not settings.endpoints.is_present:
+        event(logging.ERROR, "no_destinations", advice="name the configuration file with --config or RELAY_CONFIG")
+    for destination in destinations:
+        known = registered.get(destination.name)
+        if known is None:
+            event(
+                logging.WARNING, "destination_not_registered", destination=destination.name, advice="run `relay sync`"
+            )
+        elif (set(known.topics), known.on_dead) != (set(destination.topics), destination.on_dead):
+            event(logging.WARNING, "destination_differs", destination=destination.name, advice="run `relay sync`")
+    for name in registered.keys() - {d.name for d in destinations} - skipped:
+        advice = "outside of a rollout, configure it or run `relay sync --retire`"
+        event(logging.WARNING, "destination_not_configured", destination=name, advice=advice)
