@@ -30,9 +30,9 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
+from relay.model.databases import WakeAddress
 from relay.model.endpoints import PREFIX, EndpointPolicy
 from relay.model.portal import PortalPolicy
-from relay.model.wake import WakeAddress
 from relay.rules.grace_period import SETTLE_MARGIN_S, StopTimes, stop_times
 
 # The length of the list is not known when a replica starts, so it has file descriptors for this many databases.

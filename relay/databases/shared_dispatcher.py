@@ -10,9 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from relay.databases.backlogs import Backlogs
 from relay.databases.server_limits import Places
-from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Dispatcher, Stages
-from relay.engine.dispatch.payloads import PayloadBudget
 from relay.engine.dispatch.queue import apply_resumes
 from relay.engine.flow.flow_control import State
 from relay.model.databases import Outage

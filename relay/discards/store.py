@@ -11,7 +11,7 @@ from typing import NamedTuple
 from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.discards.verdicts import verdicts
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.engine.settle import store as rows
 from relay.model.delivery import Job
 from relay.model.destination import Destination

@@ -18,7 +18,7 @@ from functools import partial
 from relay.database.bisect import bisect
 from relay.database.row import Row
 from relay.endpoints.scope import Scope
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.model.endpoints import is_endpoint
 from relay.operator.endpoints.history import position
 

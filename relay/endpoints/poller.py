@@ -15,7 +15,7 @@ from typing import Protocol
 from relay.config.sections import ReplicaSection
 from relay.endpoints.cache import EndpointCache
 from relay.endpoints.store import FIRST, EndpointStore
-from relay.engine.claim.lookback import Overlap
+from relay.engine.claim.search import Overlap
 from relay.model.endpoints import NAME_LENGTH
 from relay.rules.backoff import doubled_s
 from relay.rules.cooldown import Cooldown

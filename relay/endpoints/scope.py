@@ -10,7 +10,7 @@ from relay.config.endpoints.keyring import Keyring
 from relay.database.connection.pool import Database, Transaction
 from relay.database.connection.yielding import yielding_transaction
 from relay.database.row import Row
-from relay.database.schema.refusals import translated
+from relay.database.schema.endpoints import translated
 from relay.endpoints import sealing
 from relay.engine.settle.store import as_jsonb
 from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentialsError

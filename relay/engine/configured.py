@@ -7,11 +7,8 @@ from relay.databases import waking
 from relay.databases.intake import Inlet
 from relay.discards.store import Discards
 from relay.discards.supersede import Superseder
-from relay.engine.claim.fronts import Fronts
-from relay.engine.claim.glance import Glance
-from relay.engine.claim.loops import Claimer
+from relay.engine.claim.loops import Claimer, Fronts, Glance, Scout
 from relay.engine.claim.policy import ClaimPolicy
-from relay.engine.claim.scout import Scout
 from relay.engine.dispatch.dispatcher import Stages
 from relay.engine.fleet.heartbeat import Beat
 from relay.engine.fleet.store import Fleet

@@ -11,13 +11,13 @@ from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.discards.store import Discards
 from relay.endpoints.group import Endpoints
-from relay.engine.claim.flag_keeper import FlagKeeper
 from relay.engine.claim.idle_flag import IdleFlag
+from relay.engine.claim.notify import FlagKeeper
 from relay.engine.claim.store import Store
 from relay.engine.configured import Configured
 from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.leases.keeper import LeaseKeeper
-from relay.engine.loop_set import Loops
+from relay.engine.loops import Loops
 from relay.engine.settle.settler import Settler
 from relay.engine.trunk import Trunk
 from relay.model.claim import Settled

@@ -9,8 +9,7 @@ from relay.engine.claim.idle_flag import IdleFlag
 from relay.engine.claim.store import Store
 from relay.engine.deliver.attempt import Deliverer
 from relay.engine.dispatch.dispatcher import Deliver
-from relay.engine.loop_set import Loops
-from relay.engine.loops import Step
+from relay.engine.loops import Loops, Step
 from relay.http.senders.sender import Sender
 from relay.model.delivery import Job, Settlement
 from relay.model.fleet import Reported

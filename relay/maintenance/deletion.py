@@ -7,7 +7,7 @@ from datetime import datetime
 from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.engine.settle import store as rows
 from relay.model.claim import Deleted
 

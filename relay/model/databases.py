@@ -1,7 +1,7 @@
-"""What a replica knows of a database that it lets sleep."""
+"""What a replica knows of a database that it lets sleep, and what the two ends of a wake request agree on."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from relay.model.finding import Finding
@@ -55,3 +55,17 @@ class Visited(NamedTuple):
     generation: int
     subscribed: bool
     has_catalogue: bool
+
+
+#: Marks the requests of the relay itself. A stopping replica refuses them: if it passed them on, they could circle.
+OWN_HEADER = "Relay-Wake"
+#: How the answer begins if the token is right and the name is not known.
+UNKNOWN = "no such database"
+
+
+@dataclass(frozen=True, slots=True)
+class WakeAddress:
+    """Where wake requests go. `url` is followed by `/wake`."""
+
+    url: str
+    token: str = field(repr=False)

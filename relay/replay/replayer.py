@@ -9,7 +9,7 @@ from relay.database.bisect import bisect
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database, Transaction
 from relay.database.wake import wake
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.model.notification import Command
 
 # How often a replica looks for new replays. NOTIFY tells it at once, and without that the next beat does.

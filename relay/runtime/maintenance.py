@@ -6,11 +6,10 @@ from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.discards.expiry import Discarder
 from relay.discards.store import Discards
-from relay.endpoints.eraser import Eraser
-from relay.endpoints.maintenance import EndpointKeeper
+from relay.endpoints.maintenance import EndpointKeeper, Eraser
 from relay.engine.claim.store import Store
 from relay.engine.leases.sweep import Sweeper
-from relay.engine.loop_set import Loops
+from relay.engine.loops import Loops
 from relay.engine.vacuum.marks import unfinished_since
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.retention import Retainer

@@ -19,7 +19,7 @@ from relay.databases import waking
 from relay.databases.lifecycle import Load
 from relay.engine.claim.notify import Listener
 from relay.engine.engine import Pipeline
-from relay.engine.loop_set import Loops
+from relay.engine.loops import Loops
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.model.notification import Command

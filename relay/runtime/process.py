@@ -12,11 +12,10 @@ from relay.config.sections import RetentionSection
 from relay.databases.directory import Directory
 from relay.databases.shared_dispatcher import Junction
 from relay.endpoints.tenant_slots import TenantSlots
-from relay.engine.claim.notify_lock import NotifyLocks
-from relay.engine.dispatch.budgets import SharedSlots
-from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.claim.idle_flag import NotifyLocks
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.flow.fair_slots import FairSlots
-from relay.engine.loop_set import Loops
+from relay.engine.loops import Loops
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from relay.rules.diagnosis.replica_findings import OwnFindings

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TypeVar, get_args
 
-from relay.engine.loop_set import Loops
+from relay.engine.loops import Loops
 from relay.model.databases import Rest
 from relay.model.loop import LoopName
 from relay.runtime.databases.served import Condition, ServedDatabase

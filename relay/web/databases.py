@@ -7,7 +7,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-from relay.model.wake import OWN_HEADER, UNKNOWN
+from relay.model.databases import OWN_HEADER, UNKNOWN
 
 
 def routes(

@@ -1,16 +1,19 @@
-"""What `relay migrate` adds only where endpoints are configured: two indexes of outbox.job, and a role.
+"""The schema's parts for endpoints: two indexes of outbox.job, a role, and the errors of their SQL functions.
 
-They are in no migration, so that other installations pay neither for the indexes nor for building them, and need no
-privilege to create a role when they upgrade.
+`relay migrate` adds the indexes and the role only where endpoints are configured. They are in no migration, so that
+other installations pay neither for the indexes nor for building them, and need no privilege to create a role when they
+upgrade.
 """
 
-from collections.abc import Callable
+import contextlib
+from collections.abc import Callable, Iterator
 
 from psycopg import AsyncConnection, errors
 
+from relay.database.connection.faults import CONFLICTS
 from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
 from relay.database.statements import SQL
-from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.errors import DatabaseUnavailableError, FieldCode, InvalidFieldError, RelayError, SchemaError
 
 _INDEXES = ("job_tenant", "job_endpoint_due")
 
@@ -60,3 +63,20 @@ async def _build(worker: Migrator, name: str) -> None:
             f"the index {name} was not built ({error.diag.message_primary}), and the settings of a pooler's session "
             f"cannot be changed for it: {DIRECT_ADDRESS}"
         ) from error
+
+
+@contextlib.contextmanager
+def translated() -> Iterator[None]:
+    """Raises InvalidFieldError for an argument that a function refuses, and RelayError for a lock that was not free."""
+    try:
+        yield
+    except errors.CheckViolation as error:
+        sentence, field, name = error.diag.message_primary or "", error.diag.column_name, error.diag.constraint_name
+        if field:
+            code = FieldCode.NO_ROOM if name == "endpoint_tenant_has_room" else FieldCode.INVALID
+            raise InvalidFieldError(field, sentence.removeprefix(f"{field}: "), code) from None
+        if name == "endpoints_are_enabled":
+            raise RelayError(f"{sentence}: the operator has to set endpoints.enabled and run `relay sync`") from None
+        raise
+    except CONFLICTS as error:
+        raise RelayError("another session is changing the same rows; nothing was changed, so try again") from error

@@ -1,12 +1,18 @@
-"""Sends the claims that the policy asks for."""
+"""The loops that send the claims and the polls which `policy.ClaimPolicy` asks for, and tell it their results."""
 
-from collections.abc import Callable, Sequence
+import math
+import time
+from collections.abc import Callable, Collection, Sequence
 
-from relay.engine.claim.plan import LongClaim, ShortClaim
-from relay.engine.claim.policy import ClaimPolicy
+from relay.database.connection.pool import Database
+from relay.engine.claim.policy import ClaimPolicy, LongClaim, ShortClaim
 from relay.engine.claim.search import with_newest, without_newest
 from relay.engine.claim.store import Store
+from relay.engine.vacuum import marks
+from relay.engine.vacuum.positions import DEAD_ROWS, FullPasses, moved, start
+from relay.model.claim import FirstDue
 from relay.model.delivery import Job
+from relay.model.marks import FirstPending, Mark
 
 
 class Claimer:
@@ -44,3 +50,94 @@ class Claimer:
             claimed = await self._store.claim(ranges, payload_bytes=claim.payload_bytes)
         self._on_claimed(claimed.jobs, claim.began_s)
         self._policy.on_long_claim(claim, without_newest(claimed, newest))
+
+
+# A poll from marks makes eight index steps for each destination. They cost about as much as so many dead rows.
+_DEAD_ROWS_OF_EACH = 200
+# A transaction takes its time shortly before others can see that it is open.
+_MARGIN_S = 0.25
+
+
+class Fronts:
+    """Remembers the first pending row of each range of the `served` destinations, and where new rows can appear."""
+
+    def __init__(self, database: Database, served: Collection[str]) -> None:
+        self._database = database
+        self._served = served
+        self._full_passes = FullPasses()
+        self._mark: Mark | None = None
+        self._polled: frozenset[str] = frozenset()
+        self._found: Sequence[FirstPending] = ()
+
+    def pays(self, dead_rows: float) -> bool:
+        """Whether a poll from marks costs less than an ordinary poll, which reads past this many dead rows."""
+        return dead_rows >= max(DEAD_ROWS, _DEAD_ROWS_OF_EACH * len(self._served))
+
+    async def first_due(self) -> tuple[list[FirstDue], float]:
+        """Returns the ranges with due rows, and the seconds until the next job becomes due; see `Store.first_due`."""
+        served, began_s = frozenset(self._served), time.monotonic()
+        async with self._database.transaction() as transaction:
+            look = await marks.look(transaction)
+            since_s = start(self._mark, look)
+            if since_s is None or not served <= self._polled or self._full_passes.is_due(began_s):
+                try:
+                    found = await marks.first_pending(transaction, sorted(served), None, ())
+                finally:
+                    self._full_passes.record(time.monotonic(), took_s=time.monotonic() - began_s)
+            else:
+                earlier = [each.row for each in self._found if each.row.destination in served]
+                found = await marks.first_pending(transaction, sorted(served), since_s - _MARGIN_S, earlier)
+        self._mark, self._polled, self._found = moved(self._mark, look, look.at_s), served, found
+        sending = [each for each in found if not each.paused]
+        next_due_s = min((each.due_in_s for each in sending if each.due_in_s > 0), default=math.inf)
+        return [each.row for each in sending if each.due_in_s <= 0], next_due_s
+
+
+class Scout:
+    """The loop "scout": it polls the due index when the policy allows it, and tells the policy what it found.
+
+    `held_rows` returns how many dead rows vacuum is kept from removing. With enough of them, it polls through `fronts`.
+    """
+
+    def __init__(self, store: Store, policy: ClaimPolicy, *, fronts: Fronts, held_rows: Callable[[], float]) -> None:
+        self._store = store
+        self._policy = policy
+        self._fronts = fronts
+        self._held_rows = held_rows
+
+    async def step(self) -> float:
+        """Polls once, unless it was woken too soon after the last poll; returns the seconds until the next one."""
+        if wait_s := self._policy.poll_allowed_in_s():
+            return wait_s
+        began_s, marked = time.monotonic(), self._fronts.pays(self._held_rows())
+        if marked:
+            first_due, next_due_s = await self._fronts.first_due()
+        else:
+            first_due, next_due_s = await self._store.first_due(self._policy.known_backlogs())
+        took_s = time.monotonic() - began_s
+        return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
+
+
+# So a glance sees every job of up to 20,000 a second, unless it is committed late. The scout finds the others.
+_EVERY_S, _JOBS = 0.025, 500
+_REST_S = 0.5
+
+
+class Glance:
+    """The loop "glance": it reads the newest jobs, while the replica is `crowded` and jobs may arrive without a NOTIFY.
+
+    The scout takes a step for each backlog. With thousands of them it polls only about once a second.
+    """
+
+    def __init__(self, store: Store, policy: ClaimPolicy, *, crowded: Callable[[], bool]) -> None:
+        self._store = store
+        self._policy = policy
+        self._crowded = crowded
+
+    async def step(self) -> float:
+        """Reads the newest jobs if that is needed; returns the seconds until the next step."""
+        if not self._crowded():
+            return _REST_S
+        if not self._policy.announced:
+            self._policy.on_glanced(await self._store.newest_due(limit=_JOBS))
+        return _EVERY_S

@@ -3,19 +3,82 @@
 import math
 import random
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple, Protocol
 
 from relay.config.sections import ReplicaSection
-from relay.engine.claim.budget import LARGEST_PAYLOAD, Capacities, share
 from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.plan import LongClaim, ShortClaim, Turn
-from relay.engine.claim.polls import Polls
-from relay.engine.claim.schedule import Schedule
+from relay.engine.claim.schedule import Polls, Schedule, Slowness
 from relay.engine.claim.search import PRIORITIES, RANGES
-from relay.engine.claim.slow_claims import Slowness
-from relay.model.claim import Claimed, FirstDue, Limit, Range, Scanned
+from relay.model.claim import Capacity, Claimed, FirstDue, Limit, Range, Scanned
 from relay.model.delivery import Job
 from relay.model.served import ServedDestinations
+
+LARGEST_PAYLOAD = 1 << 20
+
+
+class Capacities(Protocol):
+    """The part of the dispatcher that the claim policy uses; see `relay.engine.dispatch.dispatcher`."""
+
+    def capacity(self, name: str) -> Capacity: ...
+
+    def will_wake(self, name: str) -> bool: ...
+
+    def bytes_held(self, name: str) -> int: ...
+
+    def bytes_left(self) -> int: ...
+
+    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None: ...
+
+
+def share(dispatcher: Capacities, name: str, *, destinations: int) -> int:
+    """Returns the payload bytes for one of the `destinations` of a claim.
+
+    The free part of the budget is divided equally, with one more share kept for the next claim. A destination that
+    already holds payloads gets less; one that holds none may always claim one payload. So no destination can use up the
+    budget for the others.
+    """
+    held = dispatcher.bytes_held(name)
+    return max((dispatcher.bytes_left() - held) // (destinations + 1), 0 if held else LARGEST_PAYLOAD)
+
+
+class Turn(NamedTuple):
+    """A destination whose claim is due, with the capacity that it had free at that time."""
+
+    name: str
+    schedule: Schedule
+    capacity: Capacity
+
+
+@dataclass(frozen=True, slots=True)
+class ShortClaim:
+    """A claim for one destination, which starts at most `width` jobs of each range (claim_few.sql)."""
+
+    turn: Turn
+    width: int
+    began_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class LongClaim:
+    """A claim that searches `ranges` for one or more destinations (claim.sql).
+
+    `shares` has the payload bytes that each destination may claim. `totals` has the `max_in_flight_total` of each
+    destination that has one.
+    """
+
+    turns: Sequence[Turn]
+    ranges: Sequence[Range]
+    shares: Mapping[str, int]
+    totals: Mapping[str, int]
+    began_s: float
+
+    @property
+    def payload_bytes(self) -> int:
+        """The payload bytes that all destinations together may claim."""
+        return sum(self.shares.values())
+
 
 # While producers send no NOTIFY, claims for a destination stop after this pause and the scout takes over.
 _UNANNOUNCED_PAUSE_S = 0.05

@@ -1,11 +1,14 @@
-"""When to claim next for one destination."""
+"""When to claim next for a destination, when to poll next, and whether claims count as slow. No I/O."""
 
 import math
 import random
+from collections.abc import Sequence
 
+from relay.engine.claim.idle_flag import IdleFlag
 from relay.engine.claim.search import Search
 from relay.model.claim import FirstDue
 from relay.rules.backoff import doubled_s
+from relay.rules.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.005
 # The scout keeps reporting the jobs of a parked destination. It causes a turn only this often.
@@ -147,3 +150,89 @@ class Schedule:
     def _end_turn(self, next_claim_s: float) -> None:
         # A claim may have begun before the commit that woke the destination, so another one has to follow at once.
         self._next_claim_s = 0.0 if self._woken else next_claim_s
+
+
+_SHORTEST_POLL_PAUSE_S = 0.05
+# A poll from marks reads pg_locks, which briefly stops the server's lock manager.
+_SHORTEST_MARKED_PAUSE_S = 0.25
+
+
+class Polls:
+    """Sets the scout's pauses, which begin at 50 ms and double with each poll.
+
+    The longest pause is `poll_s`, or `idle_poll_s` while a NOTIFY announces every new job. The pause returns to 50 ms
+    when a poll finds other due jobs than the previous one. It is cut short when a scheduled job becomes due.
+    """
+
+    def __init__(self, flag: IdleFlag, *, poll_s: float, idle_poll_s: float, rng: random.Random) -> None:
+        self._flag = flag
+        self._poll_s = poll_s
+        self._idle_poll_s = max(poll_s, idle_poll_s)
+        self._rng = rng
+        self._pause_s = 0.0
+        self._earliest_s = 0.0
+        self._first_due: Sequence[FirstDue] = ()
+        self._cooldown = Cooldown()
+        self._slow_since_s = 0.0
+
+    def allowed_in_s(self, now_s: float) -> float:
+        """The seconds that must pass before the next poll, however often the scout is woken."""
+        return max(0.0, self._earliest_s - now_s)
+
+    def stay_quick(self) -> None:
+        """Makes the next pause the shortest, because claims find the unannounced jobs before a poll can see them."""
+        self._pause_s = 0.0
+
+    def record(
+        self, now_s: float, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool
+    ) -> float:
+        """Records a poll that has just returned; returns the seconds until the next one.
+
+        While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`. Jobs that stay due are
+        reported as often, since their rows may be locked.
+        """
+        if first_due and first_due != self._first_due:
+            self._pause_s = 0.0
+        self._first_due = first_due
+        longest_s = self._poll_s if marked or first_due or not self._flag.announces else self._idle_poll_s
+        self._pause_s = doubled_s(self._pause_s, _SHORTEST_POLL_PAUSE_S, longest_s)
+        shortest_s = max(
+            _SHORTEST_MARKED_PAUSE_S if marked else _SHORTEST_POLL_PAUSE_S, self._cooldown_s(now_s, took_s)
+        )
+        self._earliest_s = now_s + shortest_s
+        return max(shortest_s, min(next_due_s, longest_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
+
+    def _cooldown_s(self, now_s: float, took_s: float) -> float:
+        """The pause after slow polls. It is no longer than they have been slow, so that a short stall stays short."""
+        pause_s = self._cooldown.after(took_s)
+        if pause_s <= _SHORTEST_POLL_PAUSE_S:
+            self._slow_since_s = now_s - took_s
+        return min(pause_s, now_s - self._slow_since_s)
+
+
+# A claim or a scout's query is slow if it takes longer. A claim gets as much time again for every 50 jobs.
+_SLOW_S = 0.020
+_JOBS = 50
+# Short, since the first statement on a new connection is slow too.
+_SLOW_FOR_S = 2.0
+
+
+class Slowness:
+    """Decides from the duration of claims and of the scout's queries whether claims count as slow.
+
+    `now_s` is any monotonic clock in seconds.
+    """
+
+    def __init__(self) -> None:
+        #: Claims count as slow before this time.
+        self.until_s = 0.0
+
+    def claimed(self, now_s: float, *, took_s: float, jobs: int) -> None:
+        """Records a claim that has just returned so many jobs."""
+        if took_s > _SLOW_S * (1 + jobs / _JOBS):
+            self.until_s = max(self.until_s, now_s + _SLOW_FOR_S)
+
+    def scouted(self, now_s: float, *, took_s: float, pause_s: float, marked: bool = False) -> None:
+        """Records a query of the scout. A slow or `marked` one counts until the next, after `pause_s`, has returned."""
+        if marked or took_s > _SLOW_S:
+            self.until_s = now_s + pause_s + took_s + _SLOW_FOR_S

@@ -14,7 +14,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.database.wake import wake
 from relay.endpoints import outcome as endpoint_attempt
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.engine.settle import store as rows
 from relay.model.claim import Capacity, Claimed, Cursor, FirstDue, Range, Reclaimed, Settled
 from relay.model.delivery import Job, Settlement, Token

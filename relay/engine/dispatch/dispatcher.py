@@ -9,8 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple, cast
 
 from relay.config.cross_checks import LEASE_MARGIN_S
-from relay.engine.dispatch.budgets import SharedSlots
-from relay.engine.dispatch.payloads import PayloadBudget
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
 from relay.engine.flow.flow_control import FlowControl

@@ -9,8 +9,8 @@ from dataclasses import replace
 from relay.config.sections import RetentionSection
 from relay.endpoints.store import FIRST
 from relay.engine.claim.store import Store
-from relay.engine.leases import events
-from relay.engine.leases import store as repair
+from relay.engine.lanes import repair
+from relay.engine.lanes import repair as events
 from relay.engine.vacuum import unfinished_jobs
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token

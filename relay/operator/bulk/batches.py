@@ -11,7 +11,7 @@ from relay.database.bisect import Apply, bisect
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.database.wake import wake
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.engine.settle.store import as_jsonb
 from relay.errors import StoppedError
 from relay.operator.bulk.counting import Alike, Rule, count_selected, foreseen

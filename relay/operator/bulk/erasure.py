@@ -5,7 +5,7 @@ from functools import partial
 from typing import Unpack
 
 from relay.database.statements import Parameters
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.operator.bulk.batches import Bulk, Changed, How
 from relay.operator.bulk.counting import ANY
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk, of_entity, reads_by_entity, walk_of

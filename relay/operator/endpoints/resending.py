@@ -9,10 +9,10 @@ from datetime import datetime, timedelta
 from typing import cast
 
 from relay.database.connection.pool import Transaction
-from relay.database.schema.refusals import translated
+from relay.database.schema.endpoints import translated
 from relay.database.wake import wake
 from relay.endpoints.scope import Scope
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.errors import NotFoundError, RelayError
 from relay.operator.endpoints import allowance
 from relay.operator.endpoints.history import EndpointJob, as_time, find_job, position

@@ -12,7 +12,7 @@ from relay.database.row import Row
 from relay.databases.sleep_status import asleep, unpublished
 from relay.endpoints.explanation import EndpointCondition
 from relay.endpoints.rows import endpoint_rows
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.errors import RelayError
 from relay.model.delivery import LARGEST_ID, JobStatus
 from relay.model.destination import Destination

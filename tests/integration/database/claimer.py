@@ -5,9 +5,8 @@ import time
 from collections.abc import Sequence
 
 from relay.config.sections import ReplicaSection
-from relay.engine.claim.idle_flag import IdleFlag
+from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.engine.claim.loops import Claimer
-from relay.engine.claim.notify_lock import NotifyLocks
 from relay.engine.claim.policy import ClaimPolicy
 from relay.engine.claim.store import Store
 from relay.model.claim import Capacity, Limit, Range

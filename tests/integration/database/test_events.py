@@ -10,7 +10,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
-from relay.engine.leases.events import report_blocked
+from relay.engine.lanes.repair import report_blocked
 from relay.model.delivery import Settlement
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations

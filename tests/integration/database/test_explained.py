@@ -11,7 +11,7 @@ from relay.database.connection.faults import explained
 from relay.database.connection.pool import Database
 from relay.database.connection.raised import as_refusals
 from relay.database.connection.unstorable import traced_to
-from relay.database.schema.refusals import translated
+from relay.database.schema.endpoints import translated
 from relay.errors import ConfigError, DatabaseUnavailableError, InvalidFieldError, RelayError
 from tests.conftest import Connection
 

@@ -12,7 +12,7 @@ from psycopg.types.numeric import Int8Dumper
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
-from relay.engine.leases.store import repair_stranded, unblock_lanes
+from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.engine.settle import store as rows
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection

@@ -13,8 +13,8 @@ from relay.config.sections import RetentionSection
 from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.engine.claim import fronts as fronts_module
-from relay.engine.claim.fronts import Fronts
+from relay.engine.claim import loops as fronts_module
+from relay.engine.claim.loops import Fronts
 from relay.engine.claim.store import Store
 from relay.engine.leases import sweep
 from relay.engine.leases.sweep import Sweeper

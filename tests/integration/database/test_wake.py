@@ -7,7 +7,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
-from relay.engine.leases.store import unblock_stranded
+from relay.engine.lanes.repair import unblock_stranded
 from relay.maintenance.routing import Router
 from relay.model.delivery import Settlement
 from relay.model.notification import Command

@@ -11,9 +11,8 @@ from typing import Any
 import pytest
 
 from relay.config.cross_checks import LEASE_MARGIN_S
-from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Dispatcher, Stages
-from relay.engine.dispatch.payloads import PayloadBudget
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
 from relay.engine.flow.fleet_rate_limit import Share

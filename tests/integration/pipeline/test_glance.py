@@ -4,8 +4,7 @@ import math
 
 import pytest
 
-from relay.engine.claim.glance import Glance
-from relay.engine.claim.loops import Claimer
+from relay.engine.claim.loops import Claimer, Glance
 from relay.engine.claim.store import Store
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert

@@ -7,9 +7,8 @@ from dataclasses import replace
 
 from relay.databases.intake import Inlet
 from relay.databases.shared_dispatcher import Junction
-from relay.engine.dispatch.budgets import SharedSlots
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Stages
-from relay.engine.dispatch.payloads import PayloadBudget
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
 from relay.model.databases import Outage

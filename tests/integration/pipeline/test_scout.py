@@ -6,9 +6,7 @@ import math
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.fronts import Fronts
-from relay.engine.claim.loops import Claimer
-from relay.engine.claim.scout import Scout
+from relay.engine.claim.loops import Claimer, Fronts, Scout
 from relay.engine.claim.store import Store
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert, insert_retries

@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
-from relay.engine.leases.store import repair_stranded, unblock_lanes
+from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_attempts, retain_dead, retain_jobs
 from relay.model.claim import Range

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.endpoints import erasure
-from relay.endpoints.eraser import Eraser
+from relay.endpoints.maintenance import Eraser
 from relay.errors import NotFoundError
 from relay.operator.bulk.route import Routed, route
 from relay.operator.endpoints import history

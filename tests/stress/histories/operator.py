@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.engine.leases.store import unblock_lanes
+from relay.engine.lanes.repair import unblock_lanes
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_dead
 from relay.operator.bulk.dead_letters import DeadLetters

@@ -9,7 +9,7 @@ from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
-from relay.engine.leases.events import report_blocked
+from relay.engine.lanes.repair import report_blocked
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection

@@ -8,7 +8,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
-from relay.engine.leases.store import unblock_lanes
+from relay.engine.lanes.repair import unblock_lanes
 from relay.engine.settle import store as rows
 from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters

@@ -15,7 +15,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
-from relay.engine.leases.store import unblock_lanes
+from relay.engine.lanes.repair import unblock_lanes
 from relay.maintenance.deletion import retain_dead
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters

@@ -8,7 +8,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import Store
-from relay.engine.leases.store import repair_stranded, unblock_lanes
+from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_jobs
 from relay.operator.destinations.registry import Destinations

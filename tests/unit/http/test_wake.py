@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from relay.databases.wake_client import Unwoken, WakeClient
-from relay.model.wake import WakeAddress
+from relay.model.databases import WakeAddress
 from tests.support.receiver import Connection, answering, receiving
 
 

@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from relay.config.sections import ReplicaSection
-from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.notify_lock import NotifyLocks
+from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.engine.claim.policy import ClaimPolicy
 from relay.model.claim import Capacity, Limit
 from relay.model.destination import Destination

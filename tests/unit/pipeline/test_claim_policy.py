@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from relay.engine.claim.plan import LongClaim, ShortClaim
+from relay.engine.claim.policy import LongClaim, ShortClaim
 from relay.model.claim import START, Claimed, Cursor, FirstDue, Scanned
 from relay.model.delivery import Job
 from relay.model.destination import Destination

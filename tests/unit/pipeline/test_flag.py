@@ -4,8 +4,7 @@ import random
 
 import pytest
 
-from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.notify_lock import NotifyLocks
+from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.model.notification import CommitTime, Producers
 
 COMMITS_S = [0.002, 0.005, 0.02, 0.2]

@@ -1,6 +1,6 @@
 """How far searches reach back."""
 
-from relay.engine.claim.lookback import Overlap, Reach
+from relay.engine.claim.search import Overlap, Reach
 
 
 def search(overlap: Overlap, now_s: float, *, force_long: bool = False) -> Reach:

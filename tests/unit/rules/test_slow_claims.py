@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.engine.claim.slow_claims import Slowness
+from relay.engine.claim.schedule import Slowness
 
 
 @pytest.mark.parametrize(("took_s", "jobs", "until_s"), [(0.019, 0, 0), (0.021, 0, 102), (0.05, 100, 0)])

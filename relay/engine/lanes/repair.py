@@ -1,4 +1,4 @@
-"""Advances lanes that no claim or settle will: stranded ones, and those behind a dead job that may be skipped."""
+"""Advances the lanes that no claim or settle will, and reports those that wait behind a dead job. The sweep calls this."""
 
 from collections.abc import Sequence
 
@@ -6,8 +6,9 @@ from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.wake import wake
-from relay.engine.settle import lanes
+from relay.engine.lanes import locking as lanes
 from relay.engine.settle import store as rows
+from relay.model.destination import Destination
 
 
 async def repair_stranded(
@@ -52,3 +53,22 @@ async def unblock_lanes(database: Database, destinations: Sequence[str], *, limi
             return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
 
     return len(await bisect([row.into(rows.DeadJob) for row in blocking], unblock))
+
+
+async def report_blocked(
+    database: Database, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int
+) -> tuple[str, int]:
+    """Writes events about dead jobs that have held back others for too long: at most `limit`, after job `after`.
+
+    Returns the job after which to continue; ("", 0) is the start.
+    """
+    after_destination, after_id = after
+    parameters = {
+        "destinations": [each.name for each in destinations],
+        "blocked_after_s": [each.blocked_after_s for each in destinations],
+        "after_destination": after_destination,
+        "after_id": after_id,
+        "limit": limit,
+    }
+    [[last]] = await database.transact(("blocked_events", parameters))
+    return last.destination or "", last.id or 0

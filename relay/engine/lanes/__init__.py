@@ -1,0 +1,1 @@
+"""Lanes: the jobs of one destination and entity key, of which only the first may run."""
